@@ -96,6 +96,7 @@ class ReservingDisk:
         self.read = disk.read
         self.exists = disk.exists
         self.size = disk.size
+        self.stamp = disk.stamp
         self.listdir = disk.listdir
         self.rmdir = disk.rmdir
         self.fsync_dir = disk.fsync_dir

@@ -89,8 +89,7 @@ class Option:
     ours       the real server has no such option
     multiple   a second line adds to the first instead of replacing it
     aliases    other names with the same value
-    written_with
-               if one of these options is given, `rewrite` writes this one, even at its default
+    explicit   giving the default value means more than leaving the option out, so `rewrite` writes it if it is given
     check      called with a value that the kind accepted; raises ValueError with the reason
     """
 
@@ -112,7 +111,7 @@ class Option:
     ours: bool
     multiple: bool
     aliases: tuple[str, ...]
-    written_with: tuple[str, ...]
+    explicit: bool
     check: Callable[[Any], None] | None
     attribute: str
 
@@ -137,7 +136,7 @@ class Option:
         ours: bool = False,
         multiple: bool = False,
         aliases: Sequence[str] = (),
-        written_with: Sequence[str] = (),
+        explicit: bool = False,
         check: Callable[[Any], None] | None = None,
     ) -> None:
         def assign(**values: Any) -> None:
@@ -148,7 +147,7 @@ class Option:
         assign(name=name, doc=doc, choices=tuple(choices), minimum=minimum, maximum=maximum)
         assign(mutable=mutable, protected=protected, secret=secret, hidden=hidden, ours=ours)
         assign(effect=effect and not lacking, lacking=lacking, listed=listed, volatile=volatile)
-        assign(multiple=multiple, aliases=tuple(aliases), written_with=tuple(written_with), check=check)
+        assign(multiple=multiple, aliases=tuple(aliases), explicit=explicit, check=check)
         assign(kind=_instance_of(kind), attribute=_as_identifier(name))
         if isinstance(default, str):  # this comes last, since parsing needs the other fields
             default = self.parse([default])

@@ -42,7 +42,7 @@ def rewrite(settings: Settings, old_text: str, skipped: Sequence[str] = ()) -> s
             if value == option.default:  # another option holds the value now
                 _replace(lines, old_numbers or [], [])
         elif old_numbers is None:  # the file does not have the option
-            if value != option.default or any(map(settings.is_given, option.written_with)):
+            if value != option.default or (option.explicit and settings.is_given(option.name)):
                 added += new_lines
         elif _read_back(option, [lines[i] or "" for i in old_numbers]) != value:
             _replace(lines, old_numbers, new_lines)

@@ -138,8 +138,8 @@ async def miniredis(
     server = _server_on(host, OPTIONS.load(read_arguments(arguments).given))
     server.use_host(EndedByClients(server))
     if interruption is not None:
-        server.persistence.slice_steps = 1
-        server.persistence.rest = partial(asyncio.sleep, REST_S)
+        server.persistence.slices.steps_max = 1
+        server.persistence.slices.rest = partial(asyncio.sleep, REST_S)
         make_scripts_busy(server, Random(host.random.getrandbits(64)), interruption)
     await _serve(server)
 

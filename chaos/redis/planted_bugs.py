@@ -14,12 +14,14 @@ from miniredis.keyspace.expiry import ExpiryCycle
 from miniredis.persistence import rdb_writer
 from miniredis.persistence.aof import Log
 from miniredis.persistence.aof_folder import LogFolder
+from miniredis.persistence.aof_manifest import Note
 from miniredis.persistence.aof_reader import Replay
 from miniredis.persistence.files import FilePersistence
-from miniredis.persistence.pairing import Pairing
 from miniredis.persistence.rdb_streams import write_stream
 from miniredis.persistence.saving import Saver
+from miniredis.persistence.schedule import start_what_is_due
 from miniredis.persistence.snapshotter import SteppedSnapshot
+from miniredis.persistence.switching import LogSwitch
 from miniredis.scripting.functions import Functions
 from miniredis.server import Server
 from miniredis.session import Session
@@ -65,7 +67,7 @@ BUGS = [
         Change(Engine.check_memory_and_disk, "& Flag.WRITE", "& (Flag.WRITE | Flag.READONLY)"),
         verdict="no progress during", needs=EVERYSEC, seed=51),
     Bug("switched-off-without-fsync", "The log is switched off before its end is durable.",
-        Change(FilePersistence._close_log, "self.log.flush_now()", "self.log.try_flush(sync=False)"),
+        Change(LogSwitch.switch_off, "self.make_durable()", "self.log.try_flush(sync=False)"),
         verdict="must survive; only the first", needs=SWITCHING, seed=1),
 
     # Expiry
@@ -81,22 +83,22 @@ BUGS = [
         Change(Saver._put_in_place, "self.disk.fsync_dir(self._folder)", "pass"),
         verdict="must survive; only the first", needs=SNAPSHOTS, seed=1),
     Bug("failed-snapshot-not-retried", "After a failed snapshot, writes are refused until the next save point.",
-        Change(FilePersistence._start_what_is_due, " or self.engine.write_error == SNAPSHOT_FAILED", ""),
+        Change(start_what_is_due, " or engine.write_error == SNAPSHOT_FAILED", ""),
         verdict="until the server takes writes", needs=SNAPSHOTS, seed=35),
     Bug("stop-without-snapshot", "A graceful shutdown saves no snapshot, although there are save points.",
         Change(FilePersistence.prepare_stop, "bool(self.settings.save)", "False"),
         verdict="must survive; only the first", needs=STOPS, seed=1),
 
     # Which file a start loads
-    Bug("log-ignores-backup", "The default log is loaded beside any snapshot, so a restored backup is ignored.",
-        Change(Pairing._is_newest, "return snapshot in note.snapshots", "return True"),
+    Bug("log-ignores-backup", "The crash log is loaded beside any snapshot, so a restored backup is ignored.",
+        Change(Note.is_newer_than, "return snapshot in self.snapshots or snapshot == self.outranked", "return True"),
         verdict="must survive; only the first", needs=BACKUPS, seed=1),
     Bug("snapshot-outdates-log", "A background snapshot counts as newer than the log, although writes came after its fork.",
         Change(Saver._ended, "self._put_in_place(path, is_in_log)", "self._put_in_place(path, False)"),
         verdict="must survive; only the first", needs=DEFAULTS, seed=2),
-    Bug("log-deleted-before-snapshot", "A graceful shutdown deletes the default log before it has saved the snapshot.",
+    Bug("log-deleted-before-snapshot", "A graceful shutdown deletes the crash log before it has saved the snapshot.",
         Change(FilePersistence.prepare_stop, "is_saved = should_save and self.save()",
-               "self._delete_log()\nis_saved = should_save and self.save()"),
+               "self._switch.delete_log()\nis_saved = should_save and self.save()"),
         verdict="must survive; only the first", needs=DEFAULTS, seed=2),
 
     # Loading

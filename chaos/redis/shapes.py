@@ -79,8 +79,7 @@ def draw_shape(world: World, appendfsync: str | None = None, stress: str | None 
         mode = appendfsync or world.draw("persistence", MODES)
         settings += ["--enable-debug-command", "yes"]
         for name, choices in SETTINGS.items():
-            if name != "save" or mode != "default":  # `save` would switch the default log off
-                settings += [f"--{name}", *world.draw(name, choices).split()]
+            settings += [f"--{name}", *world.draw(name, choices).split()]
         if world.draw("encodings", ("as in Redis", "up to 2 elements")) != "as in Redis":
             settings += [word for name in ENCODING_LIMITS for word in (f"--{name}", "2")]
     if appendfsync:

@@ -58,7 +58,7 @@ def _list_after_power_loss(server: Server, writer: int) -> list[bytes]:
     engine.loading = logger.disabled = True  # no server is starting, so the trace must not tell of loading
     restore = Restore(engine, disk, engine.persistence.state)
     snapshot = f"{folder.directory}/{server.settings.dbfilename}"
-    has_only_snapshot = not folder.exists and disk.exists(snapshot)  # a graceful shutdown has deleted the default log
+    has_only_snapshot = not folder.exists and disk.exists(snapshot)  # a graceful shutdown has deleted the crash log
     try:
         list(restore.from_snapshot(snapshot) if has_only_snapshot else restore.from_log(log))
     finally:

@@ -270,7 +270,7 @@ class LogFolder:
         waiting  the log goes on with the increment of `open_waiting`
         """
         if self.is_unread:
-            self._set_aside()
+            self.set_aside()
         manifest = replace(self.manifest, note=note)
         base = self._next_base()
         base_path = self.path_of(base)
@@ -309,7 +309,7 @@ class LogFolder:
         except OSError as error:
             logger.warning("cannot remove %s: %s", path, error)
 
-    def _set_aside(self) -> None:
+    def set_aside(self) -> None:
         """Rename the manifest, so that the log's files become orphans.  Raises OSError."""
         path = join(self.path, self.manifest_name)
         if self.disk.exists(path):
@@ -330,7 +330,7 @@ class LogFolder:
     def mark_outdated(self) -> None:
         """Note that a snapshot has all the data of this log, and perhaps more.  Raises OSError."""
         if self.has_data_of_its_own and not self.is_unread:
-            self.replace_note(Note(temporary=True, outdated=self.size()))
+            self.replace_note(Note(is_crash_log=True, outdated=self.size()))
 
     def _replace(self, manifest: Manifest) -> None:
         """Put `manifest` in place.  Raises OSError, and then the previous manifest is still in place."""

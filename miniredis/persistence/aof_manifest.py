@@ -22,6 +22,7 @@ from serving.words import split_bytes
 
 LINE_MAX = 1024  # bytes, newline included
 SIZE_DIGITS_MAX = 20
+NO_FILE = "none"  # the fingerprint of a snapshot that does not exist
 
 
 class ManifestError(Exception):
@@ -52,22 +53,32 @@ class Snapshot(NamedTuple):
 class Note(NamedTuple):
     """When a start may load a log.  The logs of Redis have an empty note.
 
-    snapshots  those that the log continues: one, or two while the snapshot is being replaced
-    temporary  the log counts only beside these snapshots, even under `appendonly yes`
-    outdated   the log's size when all its data had gone into a snapshot.  No start loads it again, unless it has grown
+    snapshots     those that the log continues: one, or two while the snapshot is being replaced
+    is_crash_log  the log counts only beside the snapshots of this note, even under `appendonly yes`
+    outdated      the log's size when all its data had gone into a snapshot.  No start loads it again, unless it has grown
+    outranked     a snapshot that somebody else has put into the folder, and that is older than the log's last write
     """
 
     snapshots: tuple[Snapshot, ...] = ()
-    temporary: bool = False
+    is_crash_log: bool = False
     outdated: int | None = None
+    outranked: Snapshot | None = None
 
     def mentions(self, name: str) -> bool:
         """Return whether the log continues any snapshot that is called `name`."""
         return any(snapshot.name == name for snapshot in self.snapshots)
 
+    def is_newer_than(self, snapshot: Snapshot) -> bool:
+        """Return whether a start must prefer the log to `snapshot`."""
+        if snapshot.fingerprint == NO_FILE:  # even if the snapshot was deleted, the log has all the data
+            return self.mentions(snapshot.name)
+        return snapshot in self.snapshots or snapshot == self.outranked
+
     def text(self) -> str:
         lines = [f"# continues {as_word(snapshot.name)} {snapshot.fingerprint}\n" for snapshot in self.snapshots]
-        if self.temporary:
+        if self.outranked:
+            lines.append(f"# outranks {as_word(self.outranked.name)} {self.outranked.fingerprint}\n")
+        if self.is_crash_log:
             lines.append("# temporary\n")
         if self.outdated is not None:
             lines.append(f"# outdated {self.outdated}\n")
@@ -173,17 +184,20 @@ def parse(text: str) -> Manifest:
 def parse_note(lines: list[str]) -> Note:
     """Return the note that the comments of a manifest hold.  Other lines are skipped."""
     snapshots = []
-    temporary = False
+    is_crash_log = False
     outdated = None
+    outranked = None
     for line in lines:
         match words_of(line):
             case ["#", "continues", name, fingerprint]:
                 snapshots.append(Snapshot(name, fingerprint))
+            case ["#", "outranks", name, fingerprint]:
+                outranked = Snapshot(name, fingerprint)
             case ["#", "temporary"]:
-                temporary = True
+                is_crash_log = True
             case ["#", "outdated", size] if size.isascii() and size.isdecimal() and len(size) < SIZE_DIGITS_MAX:
                 outdated = int(size)
-    return Note(tuple(snapshots), temporary, outdated)
+    return Note(tuple(snapshots), is_crash_log, outdated, outranked)
 
 
 INVALID = "Invalid AOF manifest file format"

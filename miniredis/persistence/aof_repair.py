@@ -11,7 +11,7 @@ writes all data from memory to a new file (rewriting.py).  Until then, `durable_
     working            yes       no           None
     a write failed     yes       no           set     the bytes stay queued, and the write is retried every second
     an fsync failed    yes       yes          set     a rewrite: the kernel may have dropped the bytes, so no retry helps
-    no file opens      no        yes          set     a rewrite, which opens a new file
+    no file is open    no        yes          set     a rewrite, which opens a new file
     just switched on   yes       yes          None    a rewrite, which writes the data from before the log
 """
 
@@ -127,15 +127,16 @@ class RepairableLog(Log):
         self.incomplete = True
         self._set_error(error)
 
-    def open_incomplete(self, file: File) -> None:
-        """Continue in `file` while a rewrite writes the base that comes before it.  `mark_complete` follows.
-
-        The queued bytes are dropped.  Their changes are in the keyspace, so they will be in that base.
-        """
+    def abandon_file(self) -> None:
+        """Close the file, and drop the queued bytes.  Their changes are in the keyspace, so the next base will have them."""
         self.close()
         self.flushed_offset = self.queued_offset  # the offsets skip the dropped bytes
         self._queue.clear()
         self.incomplete = True
+
+    def open_incomplete(self, file: File) -> None:
+        """Continue in `file` while a rewrite writes the base that comes before it.  `mark_complete` follows."""
+        self.abandon_file()
         self.open(file)
 
     def _advance_durable(self, offset: int) -> None:

@@ -72,6 +72,7 @@ class Child:
         state = self.state
         self.snapshot = None
         state.child = None
+        state.child_yields = False
         return (self.engine.clock.now_ms() - state.child_started_ms) // 1000
 
     def cancel(self, kind: str) -> None:

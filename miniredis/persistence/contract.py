@@ -21,6 +21,7 @@ class PersistenceState:
     """The figures of INFO persistence and LASTSAVE.  Times are in ms since 1970, and sizes in bytes."""
 
     child: str | None = None  # what a child is writing: rdb, aof, copy
+    child_yields: bool = False  # no user has asked for that child or for its log, so a BGSAVE cancels it
     child_started_ms: int = 0
     child_keys_done: int = 0
     child_keys_total: int = 0

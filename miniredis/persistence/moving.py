@@ -5,7 +5,7 @@ Redis moves its log only with the next rewrite.  Until then, a start in the new 
 """
 
 import logging
-from collections.abc import Callable, Hashable
+from collections.abc import Hashable
 from contextlib import suppress
 
 from miniredis.persistence import superseded
@@ -20,16 +20,15 @@ logger = logging.getLogger("miniredis")
 
 
 class Mover:
-    """Moves one server's files.  After the log has moved, `on_moved` is called with its new size."""
+    """Moves one server's files."""
 
-    def __init__(self, rewriter: Rewriter, child: Child, on_moved: Callable[[int], None]) -> None:
+    def __init__(self, rewriter: Rewriter, child: Child) -> None:
         self.engine = rewriter.engine
         self.log = rewriter.log
         self.pairing = rewriter.pairing
         self.state = child.state
         self._rewriter = rewriter
         self._child = child
-        self._on_moved = on_moved
         self._first_dir: Hashable = None
         self._logs_left: dict[Hashable, tuple[Manifest, int]] = {}  # our log and its size in each earlier `dir`
 
@@ -45,8 +44,8 @@ class Mover:
             self._prepare_to_leave()
             old_folder = self.pairing.folder
             old_dir = data_folder.whole_path()
-            # No start expects a temporary log in a folder that the server has only visited, perhaps to save a backup there.
-            was_a_visit = self.pairing.log_is_temporary and data_folder.identity != self._first_dir
+            # No start expects a crash log in a folder that the server has only visited, perhaps to save a backup there.
+            was_a_visit = self.pairing.has_crash_log and data_folder.identity != self._first_dir
             with data_folder.entering() as identity:
                 self._take_log_along(identity)
                 # Within this block, the old folder is still claimed.  So no other server can start there before the mark.
@@ -64,7 +63,7 @@ class Mover:
         if self.log.is_open:
             logger.warning("the append-only file is in %s now: the next start needs this dir", settings.dir)
             with suppress(OSError):
-                self._on_moved(self.pairing.folder.size())
+                self._rewriter.size.measure(self.pairing.folder)
 
     def _prepare_to_leave(self) -> None:
         """Postpone the child's work in the present folder, and note how our log looks there."""
@@ -85,8 +84,7 @@ class Mover:
 
         Clients wait meanwhile.  With a child, they would get replies to writes that are in no whole log.
         """
-        pairing = Pairing(self.engine, self.pairing.disk)
-        pairing.accept_snapshot()
+        pairing = self.pairing.in_new_dir()
         folder = pairing.folder
         try:
             folder.read()
@@ -134,7 +132,7 @@ class Mover:
         self.engine.settings.appendfilename = usual.prefix
         _delete(old_folder)
         with suppress(OSError):
-            self._on_moved(usual.size())
+            self._rewriter.size.measure(usual)
 
 
 def _delete(folder: LogFolder) -> None:

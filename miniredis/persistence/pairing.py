@@ -2,9 +2,10 @@
 
 *A log continues one snapshot*: it has all the data of that snapshot, and the later writes too.  A note in its manifest says
 which snapshot that is.  So a start loads the log, unless the folder has another snapshot, such as a restored backup.
+If a client writes after such a snapshot has appeared, the note says that the log *outranks* it, and the log is loaded.
 
-As in Redis, there is one exception: `appendonly yes` loads its log beside any snapshot.  That does not hold for a *temporary*
-log, which no setting has asked for.
+As in Redis, there is one exception: `appendonly yes` loads its log beside any snapshot.  That does not hold for a *crash
+log*, which no setting has asked for, and which a shutdown deletes (shutdown_rule.py).
 
 No timestamp is compared, because copying a folder changes them.  And the file that was not loaded is never overwritten: when
 its name is needed, it is renamed to `NAME.unread-1`.
@@ -15,7 +16,7 @@ Redis chooses by the setting alone.  So it starts empty, or with old data, after
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from contextlib import closing, contextmanager, suppress
 from posixpath import join
 from typing import TYPE_CHECKING
@@ -24,7 +25,7 @@ from xxhash import xxh64_hexdigest
 
 from durable.disk import Disk
 from miniredis.persistence.aof_folder import LogFolder
-from miniredis.persistence.aof_manifest import Note, Snapshot
+from miniredis.persistence.aof_manifest import NO_FILE, NO_NOTE, ManifestError, Note, Snapshot
 from miniredis.persistence.temporary_files import set_aside
 
 if TYPE_CHECKING:
@@ -32,8 +33,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("miniredis")
 
-NO_FILE = "none"  # the fingerprint of a snapshot that does not exist
 END_BYTES = 4096
+NOT_SEEN = object()  # equals no stamp of a file
 
 
 def fingerprint(disk: Disk, path: str) -> str:
@@ -58,11 +59,14 @@ class Pairing:
         self.engine = engine
         self.disk = disk
         self._usual_name = self.settings.appendfilename
+        self._passed_over: list[str] = []  # the names of this server's logs that the start has not loaded
         self._first_dbfilename = self.settings.dbfilename
         self.folder = LogFolder(disk, engine.data_folder.path, self.settings.appenddirname, self._usual_name)
         self._continued: list[Snapshot] = []  # the snapshots that the data in memory continues; usually one
-        self._has_saved = False  # whether this process, or an earlier one with this log, has saved a snapshot
-        self._log_was_requested = False  # by an earlier start
+        self._has_owned_snapshot = bool(self.settings.save)  # or this server has saved one, perhaps before its restart
+        self._outranked: Snapshot | None = None
+        self._seen_stamp: Hashable = NOT_SEEN  # of the snapshot file, at the last write of a client
+        self._began_as_crash_log = self.settings.appendonly and not self.log_is_requested
 
     @property
     def _snapshot_path(self) -> str:
@@ -72,34 +76,47 @@ class Pairing:
         return Snapshot(self.settings.dbfilename, fingerprint(self.disk, self._snapshot_path))
 
     @property
-    def log_is_default(self) -> bool:
-        """Whether the log is on although no setting says so."""
-        return self.settings.appendonly and not self.settings.is_given("appendonly")
-
-    @property
     def log_is_requested(self) -> bool:
         return self.settings.appendonly and self.settings.is_given("appendonly")
 
     @property
-    def log_is_temporary(self) -> bool:
-        """Whether a graceful shutdown deletes the log."""
-        return self.log_is_default and not self._log_was_requested
+    def has_crash_log(self) -> bool:
+        """Whether this server has written or loaded a log that nobody has asked for.  It may be switched off by now."""
+        return self._began_as_crash_log and not self.log_is_requested
+
+    def make_log_lasting(self) -> None:
+        """Let the log outlive a shutdown, even if it is switched off again."""
+        self._began_as_crash_log = False
 
     @property
     def _keeps_nothing(self) -> bool:
         return not self.settings.appendonly and not self.settings.save
 
+    @property
+    def _owns_snapshot(self) -> bool:
+        """False if this server saves no snapshots.  `dbfilename` may then be another's, who must not load our log."""
+        return bool(self.settings.save) or self._has_owned_snapshot
+
     def note(self) -> Note:
         """Return the note for a log that has all the data in memory."""
-        # If this server saves no snapshots, `dbfilename` may be that of another server, which must not load our log.
-        owns_snapshot = self.settings.save or self._has_saved or self.log_is_temporary
-        return Note(tuple(self._continued) if owns_snapshot else (), self.log_is_temporary)
+        if not self._owns_snapshot:
+            return NO_NOTE
+        return Note(tuple(self._continued), self.has_crash_log, outranked=self._outranked)
+
+    def in_new_dir(self) -> Pairing:
+        """Return a pairing for the `dir` that the server has just entered.  Raises OSError."""
+        other = Pairing(self.engine, self.disk)
+        other._has_owned_snapshot = self._has_owned_snapshot
+        other.accept_snapshot()
+        return other
 
     def move_to(self, other: Pairing) -> None:
         """Go on with the files of `other`, which are in a new `dir`."""
         self.folder = other.folder
         self._continued = other._continued
-        self._log_was_requested = False
+        self._outranked = None
+        self._passed_over = []
+        self._began_as_crash_log = other._began_as_crash_log
 
     # -- the start ------------------------------------------------------------------------------------------------
 
@@ -109,18 +126,27 @@ class Pairing:
         usual = self.folder
         # The second name is for a folder in which the usual one is taken.
         second = LogFolder(self.disk, usual.directory, settings.appenddirname, f"{settings.dbfilename}.aof")
-        usual.read()
-        second.read()
+        try:
+            usual.read()
+            second.read()
+        except (ManifestError, OSError) as error:
+            if not self._keeps_nothing:
+                raise
+            logger.warning("the log in %s is not read: %s", usual.path, error)  # this server would not load it anyway
+            usual.is_unread = True
+            return False
 
         logs = [usual, second]
         if self.log_is_requested:
             if not self.is_in_use(usual):
                 usual.upgrade()
-            logs.sort(key=lambda log: log.manifest.note.temporary)  # of two logs, the temporary one is another's
-        for log in logs:
-            if self._is_newest(log):
-                self._continue(log)
-                return True
+            logs.sort(key=lambda log: log.manifest.note.is_crash_log)  # of two logs, the crash log is another's
+        newest = next(filter(self._is_newest, logs), None)
+        own_logs = [log for log in logs if log.manifest.note.mentions(settings.dbfilename)]
+        self._passed_over = [log.prefix for log in own_logs if log is not newest]
+        if newest is not None:
+            self._continue(newest)
+            return True
 
         self.folder = second if self._is_taken(usual) else usual
         self.folder.is_unread = self.folder.has_data_of_its_own
@@ -133,15 +159,11 @@ class Pairing:
         note = log.manifest.note
         if not log.exists:
             return False
-        if self.log_is_requested and not note.temporary:
+        if self.log_is_requested and not note.is_crash_log:
             return True
-
         if self._keeps_nothing or self.is_in_use(log):
             return False
-        snapshot = self._present_snapshot()
-        if snapshot.fingerprint == NO_FILE:  # even if the snapshot was deleted, the log has all the data
-            return note.mentions(snapshot.name)
-        return snapshot in note.snapshots
+        return note.is_newer_than(self._present_snapshot())
 
     def start_would_load_log(self) -> bool:
         """Return whether a start with the present settings would load our log.  Somebody may have changed the folder."""
@@ -161,23 +183,41 @@ class Pairing:
         """Go on with a log that the start loads."""
         note = log.manifest.note
         self.folder = log
-        self._log_was_requested = not note.temporary
-        self._has_saved = note.mentions(self.settings.dbfilename)
+        self._began_as_crash_log = note.is_crash_log and not self.log_is_requested
+        self._has_owned_snapshot |= note.mentions(self.settings.dbfilename)
         snapshot = self._present_snapshot()
         if snapshot.fingerprint == NO_FILE or snapshot in note.snapshots:
             self.accept_snapshot()
+        elif snapshot == note.outranked:
+            self._continued = list(note.snapshots)
+            self._outranked = snapshot
+            logger.warning("%s is not read, because clients have written after it was put here", snapshot.name)
         else:
+            self._continued = [Snapshot(snapshot.name, NO_FILE)]
             logger.warning("%s is not read, because appendonly yes loads only its log", snapshot.name)
 
         # A backup of this very snapshot may have been copied back.  Nothing in the folder shows that, so say what is loaded.
-        if note.temporary and snapshot.fingerprint != NO_FILE and snapshot in note.snapshots:
+        if note.is_crash_log and snapshot.fingerprint != NO_FILE and snapshot in note.snapshots:
             text = "The log is loaded, since it has all of %s and the later writes.  "
             advice = "To restore a backup, stop the server, move %s.* away if it is there, and copy the backup again"
             logger.info(text + advice, snapshot.name, join(log.path, log.prefix))
 
     def accept_snapshot(self) -> None:
         """Let the data in memory continue the snapshot that is in the folder now.  Raises OSError."""
+        if not self._keeps_nothing:
+            self._sync_snapshot()
         self._continue_only(self._present_snapshot())
+
+    def _sync_snapshot(self) -> None:
+        """Sync the snapshot, before a note names it.  A copy, or a kill within a save, leaves it only in the page cache.
+
+        A power failure would then bring back an older snapshot, which would pass for a restored backup.
+        """
+        with suppress(OSError):  # the disk may be read-only
+            if self.disk.exists(self._snapshot_path):
+                with closing(self.disk.open(self._snapshot_path)) as file:
+                    file.fsync_now()
+            self.disk.fsync_dir(self.engine.data_folder.path)
 
     def _continue_only(self, snapshot: Snapshot) -> None:
         """Let all earlier snapshots count as backups.
@@ -186,34 +226,80 @@ class Pairing:
         """
         kept = [each for each in self._continued if each.name == self._first_dbfilename and each.name != snapshot.name]
         self._continued = [*kept, snapshot]
+        self._outranked = None
 
-    def has_unread_snapshot(self) -> bool:
+    def _has_unread_snapshot(self) -> bool:
         """Return whether the folder has a snapshot that this server has neither loaded nor written.  Raises OSError."""
         snapshot = self._present_snapshot()
         return snapshot.fingerprint != NO_FILE and snapshot not in self._continued
+
+    # -- a snapshot that somebody has put here --------------------------------------------------------------------
+
+    def note_write(self) -> None:
+        """Keep a write that our log has just got from being hidden at the next start.  Call it before the reply leaves.
+
+        The snapshot of `redis-cli --rdb dump.rdb` would pass for a restored backup.  That file is left in its place,
+        because it may well be one.  Raises OSError.
+        """
+        if not self._owns_snapshot:
+            return
+        stamp = self.disk.stamp(self._snapshot_path)
+        if stamp == self._seen_stamp:
+            return
+        self._set_old_logs_aside()
+        if self._has_unread_snapshot():
+            self._outranked = self._present_snapshot()
+            self.write_note(self.note())
+        self._seen_stamp = stamp
+
+    def yield_to_snapshot(self) -> None:
+        """Let the next start load a snapshot that somebody has put here, although clients have written since."""
+        if self._outranked is not None:
+            self._outranked = None
+            self.try_to_write_note(self.folder.manifest.note._replace(outranked=None))
+
+    def _set_old_logs_aside(self) -> None:
+        """Rename each log of this server that the start has passed over, now that it goes on from other data.
+
+        Otherwise, a start with `appendonly yes` would load such a log, and undo a restore and all later writes.
+        """
+        if self._keeps_nothing:  # such a server may be a guest in another's folder
+            return
+        for name in self._passed_over.copy():
+            with suppress(ManifestError, OSError):  # the next save tries again
+                log = self.folder if name == self.folder.prefix else self._unread_log(name)
+                if log.is_unread and not self.is_in_use(log):
+                    log.set_aside()
+                self._passed_over.remove(name)
 
     # -- servers that share a folder ------------------------------------------------------------------------------
 
     def _is_taken(self, usual: LogFolder) -> bool:
         """Return whether a new log must leave the usual name to somebody else."""
-        if not self.log_is_default:
-            return usual.manifest.note.temporary and self._is_of_another_server(usual)
+        if not self.has_crash_log:
+            return usual.manifest.note.is_crash_log and self._is_of_another_server(usual)
         settings = self.settings
         # Servers with their own `dbfilename` may share a folder, and start at the same moment.
         may_share = settings.dbfilename != "dump.rdb" and not settings.is_given("appendfilename")
         # A later start with `appendonly yes` must find its log as it has left it.
-        was_requested = usual.has_one_file_log or (usual.exists and not usual.manifest.note.temporary)
+        was_requested = usual.has_one_file_log or (usual.exists and not usual.manifest.note.is_crash_log)
         return may_share or was_requested or self._is_of_another_server(usual)
 
     def free_usual_log(self) -> LogFolder | None:
         """Return the log with the usual name, if ours has another and may take that.  Raises ManifestError, OSError."""
         if self.folder.prefix == self._usual_name:
             return None
-        usual = LogFolder(self.disk, self.folder.directory, self.settings.appenddirname, self._usual_name)
-        usual.read()
-        usual.is_unread = usual.has_data_of_its_own
-        is_left_by_a_crash = usual.is_unread and usual.manifest.note.temporary  # of a server that will start again
-        return None if is_left_by_a_crash or self._is_of_another_server(usual) else usual
+        usual = self._unread_log(self._usual_name)
+        note = usual.manifest.note
+        will_be_loaded = note.is_crash_log and note.is_newer_than(self._present_snapshot())  # when its server restarts
+        return None if will_be_loaded or self._is_of_another_server(usual) else usual
+
+    def _unread_log(self, name: str) -> LogFolder:
+        """Return a log beside ours, which may not exist.  Raises ManifestError, OSError."""
+        log = LogFolder(self.disk, self.folder.directory, self.settings.appenddirname, name)
+        log.read()
+        log.is_unread = log.has_data_of_its_own
+        return log
 
     def _is_of_another_server(self, log: LogFolder) -> bool:
         note = log.manifest.note
@@ -239,16 +325,17 @@ class Pairing:
 
         A crash during the block leaves the old snapshot or the new one.  So the note must first be right for both.
         """
-        if not self._keeps_nothing and self.has_unread_snapshot():  # servers that keep nothing may share one name
+        self._set_old_logs_aside()
+        if not self._keeps_nothing and self._has_unread_snapshot():  # servers that keep nothing may share one name
             set_aside(self.disk, self._snapshot_path)
         new = Snapshot(self.settings.dbfilename, fingerprint(self.disk, written))
         note = self.folder.manifest.note
         if is_in_log:
-            self.write_note(Note((*self._continued, new), self.log_is_temporary))
-        elif not note.temporary:  # from now on, even `appendonly yes` loads this log only beside the old snapshot
-            self.try_to_write_note(Note(note.snapshots or (Snapshot(new.name, NO_FILE),), temporary=True))
+            self.write_note(Note((*self._continued, new), self.has_crash_log, outranked=self._outranked))
+        elif not note.is_crash_log:  # from now on, even `appendonly yes` loads this log only beside the old snapshot
+            self.try_to_write_note(Note(note.snapshots or (Snapshot(new.name, NO_FILE),), is_crash_log=True))
         self._continued.append(new)
-        self._has_saved = True
+        self._has_owned_snapshot = True
 
         yield
 

@@ -1,7 +1,7 @@
 """Saving a snapshot, either at once (SAVE) or in a child (BGSAVE and save points).
 
 The snapshot goes to a temporary file, which is synced and then renamed.  So a crash leaves either the old snapshot or the
-new one.  files.py decides when to save.
+new one.  schedule.py decides when to save.
 
 Source: Redis 7.2 `rdb.c`.
 """
@@ -118,6 +118,11 @@ class Saver:
 
         is_in_log  whether the log was whole when the snapshot was taken
         """
+        if (
+            self.state.child == "aof" and not self.log.is_on
+        ):  # its log would have older data, and pass for the newer file
+            self._child.cancel("aof")
+            self.state.rewrite_scheduled = True
         with self.pairing.replacing_snapshot(written, is_in_log):
             self.disk.rename(written, join(self._folder, self.settings.dbfilename))
             self.disk.fsync_dir(self._folder)
@@ -146,6 +151,8 @@ class Saver:
 
     def begin(self) -> bool:
         """Start a child that writes a snapshot, and return whether it has started."""
+        if self.state.child_yields:
+            self._child.cancel("aof")  # the log is still too large afterwards, so that rewrite begins again
         if self._child.running:
             return False
         self.state.saves += 1

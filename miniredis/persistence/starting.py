@@ -1,14 +1,16 @@
 """The steps of a start before the log is opened: choose the data, load it, and clean up after a crash.
 
-pairing.py has the rule for the choice, restore.py reads the files, and files.py runs these steps.
+pairing.py has the rule for the choice, and restore.py reads the files.  Next, switching.py opens the log.
 """
 
 from collections.abc import Iterator
 from contextlib import suppress
+from posixpath import join
 
 from miniredis.persistence import superseded
 from miniredis.persistence.pairing import Pairing
-from miniredis.persistence.restore import Restore
+from miniredis.persistence.restore import UNREADABLE, Restore
+from miniredis.persistence.slices import Slices
 from miniredis.process.data_folder import TAKEN
 
 
@@ -16,7 +18,24 @@ class LoadFailed(Exception):
     """The data cannot be loaded, so the server cannot start."""
 
 
-def claim_log(pairing: Pairing) -> bool:
+async def load(pairing: Pairing, restore: Restore, slices: Slices) -> bool:
+    """Load the data, and return whether it was the log's.  Raises LoadFailed."""
+    engine = pairing.engine
+    try:
+        from_log = _claim_log(pairing)
+        await slices.run_all(_load_log(pairing, restore) if from_log else _load_snapshot(pairing, restore))
+    except UNREADABLE as error:
+        raise LoadFailed(f"cannot read {restore.reading or 'the data'}: {error}") from error
+
+    engine.refresh_time()
+    engine.replication.take_origin(restore.origin_id, found_data=restore.found)
+    if restore.history is not None:
+        engine.replication.resume(restore.history)
+    _clean_up(pairing)
+    return from_log
+
+
+def _claim_log(pairing: Pairing) -> bool:
     """Find and claim this server's log, and return whether the start must load it.  Raises LoadFailed, UNREADABLE."""
     settings = pairing.settings
     from_log = pairing.find_log()
@@ -28,7 +47,7 @@ def claim_log(pairing: Pairing) -> bool:
     return from_log
 
 
-def load_log(pairing: Pairing, restore: Restore) -> Iterator[None]:
+def _load_log(pairing: Pairing, restore: Restore) -> Iterator[None]:
     """Load the log, unless CONFIG SET dir has moved it out of this folder.  Raises LoadFailed, UNREADABLE."""
     new_dir = superseded.moved_to(pairing.folder)
     if new_dir is None:
@@ -46,15 +65,16 @@ def load_log(pairing: Pairing, restore: Restore) -> Iterator[None]:
     )
 
 
-def load_snapshot(pairing: Pairing, restore: Restore, path: str) -> Iterator[None]:
-    """Load the snapshot at `path`, if there is one.  Raises UNREADABLE."""
+def _load_snapshot(pairing: Pairing, restore: Restore) -> Iterator[None]:
+    """Load the snapshot, if there is one.  Raises UNREADABLE."""
     if pairing.settings.appendonly and pairing.snapshot_is_foreign:  # a new log must not begin with another's data
         return
     pairing.accept_snapshot()
-    yield from restore.from_snapshot(path)
+    folder_name = pairing.engine.data_folder.refresh_name()
+    yield from restore.from_snapshot(join(folder_name, pairing.settings.dbfilename))
 
 
-def clean_up(pairing: Pairing) -> None:
+def _clean_up(pairing: Pairing) -> None:
     """Delete or report the files that a crash has left in the log's folder."""
     folder = pairing.folder
     if pairing.is_in_use(folder):

@@ -123,7 +123,7 @@ def default_redis_in(folder):
         child.kill()
 
 
-def write_default_log(port):
+def write_crash_log(port):
     """Only the log has the key "after"."""
     write_redis(port)
     with redis.Redis(port=port) as client:
@@ -418,7 +418,7 @@ def write_redis_variants(into):
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "data").mkdir()
         with default_redis_in(Path(folder)) as port:
-            write_default_log(port)
+            write_crash_log(port)
         pack(Path(folder, "data"), into / "redis-default.tar.xz")
 
 

@@ -73,7 +73,7 @@ def origin_in(snapshot):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", since("0.17.0"))
-def test_a_default_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release, tmp_path):
+def test_a_crash_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release, tmp_path):
     unpack(release, "redis-default", tmp_path)
     origin = origin_in(tmp_path / "data/dump.rdb")
     for _ in range(2):

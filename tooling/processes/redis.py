@@ -85,7 +85,7 @@ def mini_redis(*directives: str, save: str = "", mini: str | None = None) -> Ite
 
     `mini` is the command of another installation, which is run instead of this one.
     """
-    durability = ("--save", save, *FSYNC_OF_REDIS_SERVER)
+    durability = ("--save", save, "--appendonly", "no", *FSYNC_OF_REDIS_SERVER)
 
     def command(port: int, directory: Path) -> list[str]:
         options = ("--port", str(port), "--dir", str(directory), *durability, *directives)
@@ -110,6 +110,6 @@ def fakeredis_server() -> Iterator[Peer]:
 
 def redis_command(port: int, directory: Path) -> list[str]:
     """Return the command of miniredis in `mini up`, with an append-only file that is synced before each reply."""
-    durability = ("--appendonly", "yes")  # so that a `save` in mini.toml does not turn the log off
+    durability = ("--appendonly", "yes")
     shutdown = ("--shutdown-timeout", "3")  # a frozen replica must not hold `mini down`
     return mini_redis_command("--port", str(port), "--dir", str(directory), *durability, *shutdown)

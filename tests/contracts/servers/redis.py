@@ -339,8 +339,8 @@ POWER = {
     "SAVE that fails": Procedure(WithSnapshots, two_items, failing_save),
     "BGSAVE": Procedure(WithSnapshots, two_items, save_in_background),
     "SHUTDOWN": Procedure(WithoutLog, nothing, shut_down),
-    "SHUTDOWN with the default log": Procedure(WithDefaults, two_saved_items, shut_down),
-    "BGSAVE with the default log": Procedure(WithDefaults, two_saved_items, save_in_background),
+    "SHUTDOWN with the crash log": Procedure(WithDefaults, two_saved_items, shut_down),
+    "BGSAVE with the crash log": Procedure(WithDefaults, two_saved_items, save_in_background),
     "start from a snapshot": Procedure(WithDefaults, stopped_with_two_items, start_and_write),
     "start from a backup": Procedure(WithDefaults, restored_after_a_kill, start_and_write),
     "rewrite": Procedure(WithLog, two_items, rewrite),
@@ -551,7 +551,7 @@ async def master_gone_during_the_loading(subject):
     """The master gives up on a replica that has received its snapshot, and loads it slowly."""
     await subject.start("n1", "n2")
     engine, call_later = subject.engine, subject.engine.call_later
-    engine.persistence.slice_steps = 1
+    engine.persistence.slices.steps_max = 1
     engine.call_later = lambda seconds, callback: call_later(seconds + 30, callback)
     await subject.send("DEBUG POPULATE 1000", to="n2")
     await subject.send(f"REPLICAOF n2 {PORT}")

@@ -1,6 +1,7 @@
 """An engine that keeps its data on a simulated disk: to be killed, and started again from what the disk holds."""
 
 import asyncio
+from functools import partial
 from random import Random
 
 from miniredis.persistence.files import FilePersistence
@@ -12,6 +13,21 @@ from tests.waiting import eventually
 
 def new_disk(seed=1):
     return SimulatedDisk(Random(seed), DiskOptions(fsync_s=(0, 0), stall=0))
+
+
+class DyingSnapshotter(StepSnapshotter):
+    """A snapshotter whose child dies with the process that is using `disk` now."""
+
+    def __init__(self, disk):
+        super().__init__(disk, lambda seconds, work: asyncio.get_running_loop().call_soon(self.if_alive, work))
+        self.life = disk.life
+
+    def begin(self, path, chunks, done):
+        return super().begin(path, chunks, partial(self.if_alive, done))
+
+    def if_alive(self, work, *arguments):
+        if self.disk.life is self.life:
+            work(*arguments)
 
 
 class Server(Redis):
@@ -27,17 +43,11 @@ class Server(Redis):
         self.persistence = FilePersistence(
             self.engine,
             disk,
-            StepSnapshotter(disk, lambda seconds, work: asyncio.get_running_loop().call_soon(self.alive, work)),
+            DyingSnapshotter(disk),
             on_durable=lambda: self.durable.append(self.persistence.durable_offset),
             on_fatal=self.fatal.append,
         )
         self.engine.persistence = self.persistence
-        self.life = disk.life
-
-    def alive(self, work):
-        """Run `work` unless the server has crashed, because a child dies with its server."""
-        if self.disk.life is self.life:
-            work()
 
     @property
     def state(self):

@@ -5,8 +5,10 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+from xxhash import xxh64_hexdigest
 
 from durable.disk import DiskError
+from miniredis.persistence.starting import LoadFailed
 from miniredis.process.host import ShutdownOptions
 from simulation.disk import Struck
 from tests.miniredis.engine_fixtures import make_settings
@@ -56,11 +58,11 @@ async def disk_with_a_log_of_redis():
         ("--appendfsync everysec", True, "everysec"),
         (NO, False, "always"),
         ("--save ''", False, "always"),
-        ("--save '60 1'", False, "always"),
+        ("--save '60 1'", True, "always"),
         ("--save '' --appendonly yes", True, "always"),
     ],
 )
-def test_the_log_is_on_unless_appendonly_or_save_is_given(arguments, appendonly, appendfsync):
+def test_the_log_is_on_unless_appendonly_no_or_no_save_points_are_given(arguments, appendonly, appendfsync):
     settings = make_settings(arguments)
     assert (settings.appendonly, settings.appendfsync) == (appendonly, appendfsync)
 
@@ -71,7 +73,7 @@ def test_the_log_is_on_unless_appendonly_or_save_is_given(arguments, appendonly,
         (DEFAULT, {}, []),
         (DEFAULT, {"appendonly": "no"}, ["appendonly no"]),
         (DEFAULT, {"appendonly": "yes", "appendfsync": "always"}, ["appendonly yes", "appendfsync always"]),
-        (DEFAULT, {"save": "60 1"}, ["save 60 1", "appendonly yes"]),
+        (DEFAULT, {"save": "60 1"}, ["save 60 1"]),
         (YES, {}, ["appendonly yes"]),
     ],
 )
@@ -265,7 +267,7 @@ async def test_a_shutdown_without_a_snapshot_is_refused_if_somebody_has_deleted_
     assert not server.persistence.prepare_stop(ShutdownOptions())
 
 
-async def test_a_shutdown_without_a_snapshot_is_refused_if_another_snapshot_hides_the_default_log():
+async def test_a_shutdown_without_a_snapshot_is_refused_if_another_snapshot_hides_the_crash_log():
     server = await on_a_full_disk(DEFAULT)
     server.disk.restore({"dump.rdb": b"a backup"})
     assert not server.persistence.prepare_stop(ShutdownOptions())
@@ -333,13 +335,140 @@ async def test_a_snapshot_that_is_replaced_under_a_running_server_hides_no_later
     server, backup = await server_with_a_backup()
     server("FLUSHALL")
     server.disk.restore(backup)
-    await server.later(300)
     if is_written_afterwards:
         server("SET", "k", "afterwards")
-    await server.later(300)
+    for _ in range(2):
+        again = await start(server.disk)
+        assert again.ask("GET k") == loaded
+    assert files(server.disk)["dump.rdb"] == backup["dump.rdb"]
+    again("SAVE")
+    assert server.disk.exists("dump.rdb.unread-1") == is_written_afterwards
+
+
+async def test_the_manifest_says_which_snapshot_the_log_outranks():
+    disk = new_disk()
+    write = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
+    note = (
+        b"# continues dump.rdb none\n# outranks dump.rdb 8-%s\n# temporary\n"
+        % xxh64_hexdigest(b"a backup" * 2).encode()
+    )
+    disk.restore({"dump.rdb": b"a backup", "appendonlydir/1.aof": write, MANIFEST: note + b"file 1.aof seq 1 type i\n"})
+    assert await value_at_a_start(disk) == "v"
+    assert disk.read(MANIFEST).startswith(note)
+
+
+@pytest.mark.parametrize("ending", ["SHUTDOWN NOSAVE", "no save points", "DEBUG RELOAD NOSAVE"])
+async def test_a_backup_that_is_copied_under_a_running_server_is_restored_although_clients_write(ending):
+    server, backup = await server_with_a_backup("--enable-debug-command yes")
+    server("SET", "k", "bad")
+    server("SAVE")
+    if ending == "no save points":
+        server("CONFIG", "SET", "save", "")
+    server.disk.restore(backup)
+    server("SET", "k", "worse")
+    await server.later(1000)
     await server.child_ends()
+    if ending == "DEBUG RELOAD NOSAVE":
+        assert server.ask(ending) == "OK"
+    else:
+        stop(server, save=False if ending == "SHUTDOWN NOSAVE" else None)
+    assert await value_at_a_start(server.disk) == "backed up"
+
+
+@pytest.mark.parametrize(("save", "loaded"), [(False, "backed up"), (None, "later")], ids=["NOSAVE", "plain"])
+async def test_only_nosave_drops_a_crash_log_that_was_switched_off(save, loaded):
+    server, _ = await server_with_a_backup()
+    server("SET", "k", "later")
+    server("CONFIG", "SET", "save", "", "appendonly", "no")
+    stop(server, save)
     assert await value_at_a_start(server.disk) == loaded
-    assert backup["dump.rdb"] in files(server.disk).values()
+
+
+@pytest.mark.parametrize(("between", "is_killed"), [(NO, False), (DEFAULT, False), (DEFAULT, True)])
+async def test_the_return_to_appendonly_yes_does_not_undo_a_restore(between, is_killed):
+    server, backup = await server_with_a_backup(YES)
+    server("SET", "k", "bad")
+    stop(server)
+    disk = server.disk
+    disk.restore(backup)
+    restored = await start(disk, between)
+    restored("APPEND", "k", " and new")
+    if not is_killed:
+        stop(restored)
+    assert await value_at_a_start(disk, YES) == "backed up and new"
+    assert [name for name in files(disk) if "manifest" in name] == [MANIFEST, f"{MANIFEST}.unread-1"]
+
+    disk.rename(f"{MANIFEST}.unread-1", MANIFEST)
+    assert await value_at_a_start(disk, YES) == "bad"
+
+
+@pytest.mark.parametrize("between", [NO, DEFAULT, "--save ''"])
+async def test_a_start_that_neither_saves_nor_writes_leaves_the_log_of_appendonly_yes_in_charge(between):
+    server, backup = await server_with_a_backup(YES)
+    server("SET", "k", "later")
+    stop(server)
+    server.disk.restore(backup)
+    assert await value_at_a_start(server.disk, between) == "backed up"
+    assert await value_at_a_start(server.disk, YES) == "later"
+
+
+async def test_a_rewrite_that_began_before_a_save_does_not_hide_it_while_the_log_is_off():
+    server = await start(new_disk(), NO)
+    for line in ("SET k old", "BGREWRITEAOF", "SET k saved", "SAVE"):
+        server.ask(line)
+    await server.later(200)
+    await server.child_ends()
+    assert server.disk.exists(MANIFEST)
+    assert await value_at_a_start(server.disk) == "saved"
+
+
+async def test_a_power_failure_does_not_bring_back_the_snapshot_from_before_a_killed_save():
+    for change in count(1):
+        server, _ = await server_with_a_backup()
+        server("SET", "k", "logged")
+        disk = server.disk
+        disk.strike_before(change, disk.crash)
+        with suppress(Struck):
+            server("SAVE")
+            break
+        again = await start(disk)
+        again("SET", "k", "acknowledged")
+        again.persistence.keep_now()
+        after_failure = new_disk()
+        after_failure.restore(disk.image(lambda _: False))
+        assert await value_at_a_start(after_failure) == "acknowledged"
+    assert change > 10
+
+
+async def rewriting_after_a_load(arguments):
+    server = await start(new_disk(), f"{arguments} --auto-aof-rewrite-min-size 1kb")
+    server("SET", "k", "x" * 2000)
+    server.persistence.keep_now()
+    await server.later(100)
+    assert server.state.child == "aof"
+    return server
+
+
+@pytest.mark.parametrize("command", ["BGSAVE", "BGSAVE SCHEDULE"])
+async def test_bgsave_does_not_wait_for_the_rewrite_of_a_crash_log(command):
+    server = await rewriting_after_a_load(DEFAULT)
+    assert server.ask(command) == "Background saving started"
+    assert "rdb_bgsave_in_progress:1" in server.ask("INFO persistence")
+    server("SET", "k", "later")
+    await server.child_ends()
+    assert server.disk.exists("dump.rdb")
+    await server.later(100)
+    await server.child_ends()
+    assert server.state.log_size < 1000
+    assert await value_at_a_start(server.disk) == "later"
+
+
+async def test_bgsave_is_refused_during_a_rewrite_that_the_user_has_asked_for():
+    requested = await rewriting_after_a_load(YES)
+    by_command = await start(new_disk())
+    by_command("BGREWRITEAOF")
+    for server in (requested, by_command):
+        assert server.ask("BGSAVE").startswith("ERR Another child process is active")
 
 
 # -- logs of Redis, of earlier releases and of other servers -----------------------------------------------------------------
@@ -376,7 +505,7 @@ async def test_a_new_log_does_not_delete_one_that_was_not_loaded(command):
     assert await value_at_a_start(disk, YES) == "logged"
 
 
-async def test_config_set_appendonly_yes_gives_the_default_log_the_usual_name():
+async def test_config_set_appendonly_yes_gives_the_crash_log_the_usual_name():
     """Otherwise the next start with `appendonly yes` would load the older log."""
     disk = await disk_with_a_log_of_redis()
     server = await start(disk)
@@ -386,7 +515,7 @@ async def test_config_set_appendonly_yes_gives_the_default_log_the_usual_name():
     assert await value_at_a_start(disk, YES) == "old and later"
 
 
-async def test_appendonly_yes_gives_the_default_log_of_a_killed_server_the_usual_name():
+async def test_appendonly_yes_gives_the_crash_log_of_a_killed_server_the_usual_name():
     disk = new_disk()
     (await start(disk, "--dbfilename b.rdb"))("SET", "k", "v")
     assert await value_at_a_start(disk, f"--dbfilename b.rdb {YES}") == "v"
@@ -487,7 +616,7 @@ async def test_a_start_on_a_full_disk_serves_reads_and_takes_writes_when_there_i
     assert await value_at_a_start(disk, arguments) == "later"
 
 
-async def test_the_default_log_does_not_fill_a_disk_that_is_large_enough_for_the_data():
+async def test_the_crash_log_does_not_fill_a_disk_that_is_large_enough_for_the_data():
     disk = new_disk()
     disk.options.capacity = 100_000
     server = await start(disk)
@@ -517,6 +646,43 @@ async def test_in_a_read_only_folder_the_error_for_a_write_names_the_flags_that_
     assert refusal.startswith("MISCONF Errors writing to the AOF file: Read-only file system")
     assert (await start(server.disk, flags)).ask("SET k later") == "OK"
     assert (server.ask("CONFIG SET appendonly no"), server.ask("SET k later")) == ("OK", "OK")
+
+
+@pytest.mark.parametrize("is_set_later", [False, True])
+async def test_writes_go_on_without_the_crash_log_if_the_user_asks_and_are_durable_again_with_room(is_set_later):
+    server = await on_a_full_disk(DEFAULT if is_set_later else "--stop-writes-on-bgsave-error no")
+    refuse_a_write(server)
+    if is_set_later:
+        assert server.ask("SET k v").startswith("MISCONF")
+        server("CONFIG", "SET", "stop-writes-on-bgsave-error", "no")
+    for _ in range(70):
+        assert server.ask("SET k", "x" * 1000) == "OK"
+        await server.later(100)
+    assert server.persistence.log.queued_bytes < 10_000
+    assert "appendonly" not in server.engine.settings.rewrite("")
+
+    server.disk.options.capacity = None
+    await server.later(6000)
+    server("SET", "k", "durable")
+    assert await value_at_a_start(server.disk) == "durable"
+
+
+async def test_appendonly_yes_refuses_writes_whatever_stop_writes_on_bgsave_error_is():
+    server = await on_a_full_disk(f"{YES} --stop-writes-on-bgsave-error no")
+    refuse_a_write(server)
+    assert server.ask("SET k v").startswith("MISCONF")
+
+
+async def test_a_log_that_cannot_be_read_stops_only_a_server_that_might_load_it(monkeypatch):
+    server, _ = await server_with_a_backup()
+
+    def refuse(path):
+        raise DiskError(errno.EACCES, "Permission denied", path)
+
+    monkeypatch.setattr(server.disk, "read", refuse)
+    assert await value_at_a_start(server.disk, f"{NO} --save ''") == "backed up"
+    with pytest.raises(LoadFailed, match=f"Permission denied.*{MANIFEST}"):
+        await start(server.disk, NO)
 
 
 async def test_a_start_says_how_to_return_to_the_snapshot_that_its_log_continues(caplog):

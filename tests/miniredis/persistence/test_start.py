@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from miniredis.persistence import files
+from miniredis.persistence import slices
 from miniredis.persistence.starting import LoadFailed
 from miniredis.process.host import ShutdownOptions
 from tests.miniredis.persistence.persistent_engine import Server, killed_and_started, new_disk, started
@@ -25,7 +25,7 @@ async def begun(server, **settings):
 @pytest.mark.heavy
 async def test_a_start_with_less_memory_evicts_only_when_all_is_read(monkeypatch):
     """Redis 7.2 evict.c, isSafeToPerformEvictions.  Otherwise the replay would restart evicted counters at 0."""
-    monkeypatch.setattr(files, "SLICE_STEPS", 1)
+    monkeypatch.setattr(slices, "SLICE_STEPS", 1)
     server = await started(new_disk(), appendonly=True)
     for _ in range(3):
         for number in range(2000):

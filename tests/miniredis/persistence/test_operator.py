@@ -1,0 +1,54 @@
+"""Whatever an operator does, no acknowledged write is lost without an order, and a restore restores (operator_model.py)."""
+
+import logging
+
+import pytest
+
+from chaos.planted import Change
+from miniredis.persistence.files import FilePersistence
+from miniredis.persistence.pairing import Pairing
+from tests.effort import THOROUGH
+from tests.miniredis.persistence.operator_model import Operator, Violation
+
+pytestmark = pytest.mark.heavy
+
+STEPS = 60
+SEEDS = 5000 if THOROUGH else 100
+
+# fmt: off
+BUGS = {
+    "a passing disk error switches the crash log off for good": Change(
+        FilePersistence._update_write_error, "log.abandon_file()",
+        "self.settings.appendonly = False\nengine.propagate_to = None\nlog.switch_off()"),
+    "a plain stop deletes a crash log that was switched off": Change(
+        FilePersistence.prepare_stop, "case Ending.DROP_CRASH_LOG if pairing.has_crash_log:",
+        "case Ending.DROP_CRASH_LOG | Ending.PREFER_SNAPSHOT if pairing.has_crash_log and (\n"
+        "    ending(options, facts) is Ending.DROP_CRASH_LOG or not log.is_on):"),
+    "a copied snapshot hides later writes": Change(Pairing.note_write, "self.write_note(self.note())", "pass"),
+    "the server saves over a restore": Change(
+        FilePersistence._note_writes, "self._pairing.note_write()",
+        "self._pairing.note_write()\nself.state.save_scheduled |= self._pairing._has_unread_snapshot()"),
+    "an old log undoes a restore": Change(Pairing._set_old_logs_aside, "log.set_aside()", "pass"),
+}
+# fmt: on
+
+
+@pytest.fixture(autouse=True)
+def quiet(caplog):
+    """The story of a failed seed says more than the warnings of its server."""
+    caplog.set_level(logging.CRITICAL, "miniredis")
+
+
+@pytest.mark.parametrize("first", range(0, SEEDS, 50))
+async def test_only_an_order_loses_a_write_and_a_restore_gives_the_backup(first):
+    for seed in range(first, first + 50):
+        operator = Operator(seed)
+        await operator.play(STEPS)
+        assert len(operator.story) > STEPS / 2
+
+
+@pytest.mark.parametrize("bug", BUGS)
+async def test_the_operator_notices_a_planted_bug(bug):
+    with BUGS[bug].applied(), pytest.raises(Violation):
+        for seed in range(1000):
+            await Operator(seed).play(STEPS)
