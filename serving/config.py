@@ -89,7 +89,7 @@ class Option:
     ours       the real server has no such option
     multiple   a second line adds to the first instead of replacing it
     aliases    other names with the same value
-    explicit   giving the default value means more than leaving the option out, so `rewrite` writes it if it is given
+    explicit   `rewrite` writes it exactly if the user has given it, because the server treats a given value differently
     check      called with a value that the kind accepted; raises ValueError with the reason
     """
 

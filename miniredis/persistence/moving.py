@@ -12,7 +12,6 @@ from miniredis.persistence import superseded
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_manifest import Manifest, ManifestError
 from miniredis.persistence.child import Child
-from miniredis.persistence.pairing import Pairing
 from miniredis.persistence.rewriting import Rewriter
 from miniredis.settings.typed_settings import RedisSettings
 
@@ -112,7 +111,7 @@ class Mover:
             )
 
     def take_usual_name(self) -> None:
-        """Move a log from its second name (pairing.py) to the usual one, now that `appendonly yes` asks for it.
+        """Move a log from its second name (log_names.py) to the usual one, now that `appendonly yes` asks for it.
 
         Redis looks only there, and our next start would prefer an older log of that name.  Raises ValueError.
         """

@@ -26,6 +26,7 @@ from xxhash import xxh64_hexdigest
 from durable.disk import Disk
 from miniredis.persistence.aof_folder import LogFolder
 from miniredis.persistence.aof_manifest import NO_FILE, NO_NOTE, ManifestError, Note, Snapshot
+from miniredis.persistence.log_names import LogNames
 from miniredis.persistence.temporary_files import set_aside
 
 if TYPE_CHECKING:
@@ -58,15 +59,16 @@ class Pairing:
         self.settings = engine.settings
         self.engine = engine
         self.disk = disk
-        self._usual_name = self.settings.appendfilename
-        self._passed_over: list[str] = []  # the names of this server's logs that the start has not loaded
-        self._first_dbfilename = self.settings.dbfilename
-        self.folder = LogFolder(disk, engine.data_folder.path, self.settings.appenddirname, self._usual_name)
-        self._continued: list[Snapshot] = []  # the snapshots that the data in memory continues; usually one
-        self._has_owned_snapshot = bool(self.settings.save)  # or this server has saved one, perhaps before its restart
-        self._outranked: Snapshot | None = None
-        self._seen_stamp: Hashable = NOT_SEEN  # of the snapshot file, at the last write of a client
+        self.names = LogNames(disk, engine.data_folder)
+        self.folder = self.names.log(self.names.usual)
         self._began_as_crash_log = self.settings.appendonly and not self.log_is_requested
+        self._passed_over: list[str] = []  # the names of this server's logs that the start has not loaded
+
+        self._first_dbfilename = self.settings.dbfilename
+        self._has_owned_snapshot = bool(self.settings.save)  # or this server has saved one, perhaps before its restart
+        self._continued: list[Snapshot] = []  # the snapshots that the data in memory continues; usually one
+        self._outranked: Snapshot | None = None  # one that somebody has put here before the last write
+        self._seen_stamp: Hashable = NOT_SEEN  # of the snapshot file, at that write
 
     @property
     def _snapshot_path(self) -> str:
@@ -124,8 +126,7 @@ class Pairing:
         """Set `folder` to this server's log, and return whether the start must load it.  Raises ManifestError, OSError."""
         settings = self.settings
         usual = self.folder
-        # The second name is for a folder in which the usual one is taken.
-        second = LogFolder(self.disk, usual.directory, settings.appenddirname, f"{settings.dbfilename}.aof")
+        second = self.names.log(self.names.second)
         try:
             usual.read()
             second.read()
@@ -138,7 +139,7 @@ class Pairing:
 
         logs = [usual, second]
         if self.log_is_requested:
-            if not self.is_in_use(usual):
+            if not self.names.is_in_use(usual):
                 usual.upgrade()
             logs.sort(key=lambda log: log.manifest.note.is_crash_log)  # of two logs, the crash log is another's
         newest = next(filter(self._is_newest, logs), None)
@@ -148,9 +149,9 @@ class Pairing:
             self._continue(newest)
             return True
 
-        self.folder = second if self._is_taken(usual) else usual
+        self.folder = second if self.names.is_taken(usual, self.has_crash_log) else usual
         self.folder.is_unread = self.folder.has_data_of_its_own
-        if usual.has_data_of_its_own and not self._is_of_another_server(usual):
+        if usual.has_data_of_its_own and not self.names.is_of_another_server(usual):
             logger.warning("the log in %s is not read: %s", usual.path, self._why_unread())
         return False
 
@@ -161,7 +162,7 @@ class Pairing:
             return False
         if self.log_is_requested and not note.is_crash_log:
             return True
-        if self._keeps_nothing or self.is_in_use(log):
+        if self._keeps_nothing or self.names.is_in_use(log):
             return False
         return note.is_newer_than(self._present_snapshot())
 
@@ -267,48 +268,21 @@ class Pairing:
             return
         for name in self._passed_over.copy():
             with suppress(ManifestError, OSError):  # the next save tries again
-                log = self.folder if name == self.folder.prefix else self._unread_log(name)
-                if log.is_unread and not self.is_in_use(log):
+                log = self.folder if name == self.folder.prefix else self.names.unread_log(name)
+                if log.is_unread and not self.names.is_in_use(log):
                     log.set_aside()
                 self._passed_over.remove(name)
 
     # -- servers that share a folder ------------------------------------------------------------------------------
 
-    def _is_taken(self, usual: LogFolder) -> bool:
-        """Return whether a new log must leave the usual name to somebody else."""
-        if not self.has_crash_log:
-            return usual.manifest.note.is_crash_log and self._is_of_another_server(usual)
-        settings = self.settings
-        # Servers with their own `dbfilename` may share a folder, and start at the same moment.
-        may_share = settings.dbfilename != "dump.rdb" and not settings.is_given("appendfilename")
-        # A later start with `appendonly yes` must find its log as it has left it.
-        was_requested = usual.has_one_file_log or (usual.exists and not usual.manifest.note.is_crash_log)
-        return may_share or was_requested or self._is_of_another_server(usual)
-
     def free_usual_log(self) -> LogFolder | None:
         """Return the log with the usual name, if ours has another and may take that.  Raises ManifestError, OSError."""
-        if self.folder.prefix == self._usual_name:
+        if self.folder.prefix == self.names.usual:
             return None
-        usual = self._unread_log(self._usual_name)
+        usual = self.names.unread_log(self.names.usual)
         note = usual.manifest.note
         will_be_loaded = note.is_crash_log and note.is_newer_than(self._present_snapshot())  # when its server restarts
-        return None if will_be_loaded or self._is_of_another_server(usual) else usual
-
-    def _unread_log(self, name: str) -> LogFolder:
-        """Return a log beside ours, which may not exist.  Raises ManifestError, OSError."""
-        log = LogFolder(self.disk, self.folder.directory, self.settings.appenddirname, name)
-        log.read()
-        log.is_unread = log.has_data_of_its_own
-        return log
-
-    def _is_of_another_server(self, log: LogFolder) -> bool:
-        note = log.manifest.note
-        continues_another_name = bool(note.snapshots) and not note.mentions(self.settings.dbfilename)
-        return continues_another_name or self.is_in_use(log)
-
-    def is_in_use(self, log: LogFolder) -> bool:
-        """Return whether another running server writes `log`."""
-        return self.engine.data_folder.is_claimed_by_another(log.claim)
+        return None if will_be_loaded or self.names.is_of_another_server(usual) else usual
 
     @property
     def snapshot_is_foreign(self) -> bool:

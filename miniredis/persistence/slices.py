@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
-from miniredis.environment import Environment
+from serving.clock import Clock
 
 SLICE_US = 3_000
 SLICE_STEPS = 1_000  # the limit of a slice in the simulator, where computing takes no time
@@ -12,10 +12,11 @@ STEPS_PER_CLOCK_READ = 4
 
 
 class Slices:
-    """Runs the steps of a generator, some at a time."""
+    """Runs the steps of a generator, some at a time.  `refresh_time` is called before each slice."""
 
-    def __init__(self, engine: Environment) -> None:
-        self.engine = engine
+    def __init__(self, clock: Clock, refresh_time: Callable[[], object]) -> None:
+        self.clock = clock
+        self.refresh_time = refresh_time
         self.steps_max = SLICE_STEPS
         self.rest: Callable[[], Awaitable[None]] = partial(asyncio.sleep, 0)  # others get their turn between slices
 
@@ -25,8 +26,8 @@ class Slices:
 
     def run_one(self, steps: Iterator[None]) -> bool:
         """Run one slice.  Return False when no step is left."""
-        clock = self.engine.clock
-        self.engine.refresh_time()
+        clock = self.clock
+        self.refresh_time()
         until_us = clock.monotonic_us() + SLICE_US
         for done in range(1, self.steps_max + 1):
             try:

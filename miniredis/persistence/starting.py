@@ -77,7 +77,7 @@ def _load_snapshot(pairing: Pairing, restore: Restore) -> Iterator[None]:
 def _clean_up(pairing: Pairing) -> None:
     """Delete or report the files that a crash has left in the log's folder."""
     folder = pairing.folder
-    if pairing.is_in_use(folder):
+    if pairing.names.is_in_use(folder):
         return
     folder.warn_of_orphans()
     with suppress(OSError):  # the folder may be read-only

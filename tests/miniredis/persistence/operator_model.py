@@ -7,7 +7,6 @@ each write adds its number.  Two things are checked:
     a recipe of the manual gives the backup  and nothing else
 """
 
-import asyncio
 from contextlib import suppress
 from random import Random
 
@@ -16,6 +15,7 @@ from miniredis.persistence.snapshotter import Progress
 from miniredis.process.host import ShutdownOptions
 from simulation.disk import Struck
 from tests.miniredis.persistence.persistent_engine import Server, new_disk, started
+from tests.waiting import eventually
 
 DUMP = "dump.rdb"
 LOGS = "appendonlydir"
@@ -107,7 +107,10 @@ class Operator:
 
     def saved(self):
         # Under `save ""` without a log, the operator has ordered to keep nothing.  So an older log still counts.
-        self.changed(is_durable=self.log_is_on or has_save_points(self.settings))
+        keeps_data = self.log_is_on or has_save_points(self.settings)
+        self.changed(is_durable=keeps_data)
+        if not keeps_data:
+            self.copied = self.dump()  # for that log, this file is like any other copy
 
     # -- commands -------------------------------------------------------------------------------------------------
 
@@ -127,8 +130,7 @@ class Operator:
         files = self.server.persistence
         if str(self.ask(*words)).startswith("MISCONF"):
             return
-        while files.gating and files.durable_offset < files.queued_offset:
-            await asyncio.sleep(0)
+        await eventually(lambda: not files.gating or files.durable_offset == files.queued_offset, poll_s=0)
         # A write that has made the log fail gets no reply.
         self.changed(is_durable=self.log_is_on and self.log_is_trusted and files.log.error is None)
 
@@ -153,8 +155,7 @@ class Operator:
         self.log_is_trusted |= self.disk.options.capacity is None and self.server.state.last_rewrite_ok
 
     async def child_ends(self):
-        while self.server.state.child:
-            await asyncio.sleep(0)
+        await eventually(lambda: not self.server.state.child, poll_s=0)
 
     async def config_set(self):
         names = self.random.sample(list(CHOICES), self.random.choice((1, 1, 2)))
@@ -176,8 +177,6 @@ class Operator:
         self.tell("CONFIG REWRITE")
         self.file = self.server.engine.settings.rewrite(self.file)
         self.in_file = dict(self.settings)
-        if not self.log_is_on:
-            self.in_file["appendonly"] = "no"
 
     async def fill_disk(self):
         self.tell("the disk fills up")

@@ -74,13 +74,22 @@ def test_the_log_is_on_unless_appendonly_no_or_no_save_points_are_given(argument
         (DEFAULT, {"appendonly": "no"}, ["appendonly no"]),
         (DEFAULT, {"appendonly": "yes", "appendfsync": "always"}, ["appendonly yes", "appendfsync always"]),
         (DEFAULT, {"save": "60 1"}, ["save 60 1"]),
+        (DEFAULT, {"save": ""}, ['save ""']),
+        ("--save ''", {}, ['save ""']),
         (YES, {}, ["appendonly yes"]),
     ],
 )
-def test_config_rewrite_saves_no_default_but_the_next_start_has_the_same_log(arguments, changes, lines):
+def test_config_rewrite_names_the_log_only_if_the_user_has(arguments, changes, lines):
     settings = make_settings(arguments)
     settings.set(changes)
     assert [line for line in settings.rewrite("").splitlines() if line and not line.startswith("#")] == lines
+
+
+async def test_config_rewrite_does_not_save_the_second_name_of_a_crash_log():
+    """A later CONFIG SET appendonly yes moves the log, and a start with that line would not find it."""
+    server = await start(new_disk(), "--dbfilename b.rdb")
+    assert server.ask("CONFIG GET appendfilename") == ["appendfilename", "b.rdb.aof"]
+    assert "appendfilename" not in server.engine.settings.rewrite("")
 
 
 async def test_a_graceful_shutdown_leaves_only_the_snapshot():

@@ -1,0 +1,53 @@
+"""The logs in one folder: which name a new one takes, and which of them belong to other servers.
+
+A log's *usual name* is `appendfilename`.  Redis knows no other, but its servers have no log unless they ask for one.  So
+several of them may share a folder, each with its own `dbfilename`, and their crash logs must not share a name.  The
+*second name* of a log is therefore that of its snapshot, as in `dump.rdb.aof`.
+"""
+
+from durable.disk import Disk
+from miniredis.persistence.aof_folder import LogFolder
+from miniredis.process.data_folder import DataFolder
+
+
+class LogNames:
+    """The two names that one server's log may have in `data_folder`."""
+
+    def __init__(self, disk: Disk, data_folder: DataFolder) -> None:
+        self.disk = disk
+        self.data_folder = data_folder
+        self.settings = data_folder.settings
+        self.usual = self.settings.appendfilename
+        self.second = f"{self.settings.dbfilename}.aof"
+
+    def log(self, name: str) -> LogFolder:
+        """Return the log of this name, which may not exist.  Nothing is read."""
+        return LogFolder(self.disk, self.data_folder.path, self.settings.appenddirname, name)
+
+    def unread_log(self, name: str) -> LogFolder:
+        """Return a log that this server has not loaded, with its manifest.  Raises ManifestError, OSError."""
+        log = self.log(name)
+        log.read()
+        log.is_unread = log.has_data_of_its_own
+        return log
+
+    def is_taken(self, usual: LogFolder, for_crash_log: bool) -> bool:
+        """Return whether a new log must leave the usual name to somebody else."""
+        note = usual.manifest.note
+        if not for_crash_log:
+            return note.is_crash_log and self.is_of_another_server(usual)
+        settings = self.settings
+        # Servers with their own `dbfilename` may start at the same moment.
+        may_share = settings.dbfilename != "dump.rdb" and not settings.is_given("appendfilename")
+        # A later start with `appendonly yes` must find its log as it has left it.
+        was_requested = usual.has_one_file_log or (usual.exists and not note.is_crash_log)
+        return may_share or was_requested or self.is_of_another_server(usual)
+
+    def is_of_another_server(self, log: LogFolder) -> bool:
+        note = log.manifest.note
+        continues_another_name = bool(note.snapshots) and not note.mentions(self.settings.dbfilename)
+        return continues_another_name or self.is_in_use(log)
+
+    def is_in_use(self, log: LogFolder) -> bool:
+        """Return whether another running server writes `log`."""
+        return self.data_folder.is_claimed_by_another(log.claim)
