@@ -196,6 +196,24 @@ class Catalog:
             raise TooLarge(f"the properties of all buckets may have {CATALOG_BYTES_MAX} bytes: use a bucket type")
         return new_rows
 
+    def raises_n(self, prefix: bytes, changes: Mapping[str, Any], default: int) -> bool:
+        """Return whether `changes` give more owners to the keys of a bucket or type.  Raises BadRequest.
+
+        default  the N of the cluster
+        """
+        bucket_type = type_prefix_of(prefix)
+        is_new_type = bucket_type != UNTYPED and bucket_type not in self._registers  # so it has no keys yet
+        if "n_val" not in changes or is_new_type:
+            return False
+
+        inherited_n: int = default
+        if prefix != bucket_type:
+            inherited_n = self.own(bucket_type).get("n_val", default)
+        old_n: int = self.own(prefix).get("n_val", inherited_n)
+        is_reset = changes["n_val"] is None
+        new_n = inherited_n if is_reset else count_of("n_val", changes["n_val"], N_MAX)
+        return new_n > old_n
+
     def n_values(self, default: int) -> dict[bytes, int]:
         """Return the N of each bucket and type that has its own, and `default` for the empty prefix."""
         n_values = {b"": default}
