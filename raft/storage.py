@@ -252,6 +252,11 @@ class GroupStorage:
         """Whether nothing of this group was ever stored here."""
         return self._snapshot is None and self._hard_state == HardState() and not self._entries
 
+    @property
+    def snapshot_membership(self) -> Membership:
+        """The membership in the stored snapshot, which is empty if there is none.  Read this before `take`."""
+        return (self._snapshot or Snapshot()).membership
+
     def take(self) -> SavedState:
         """Return the state that was read at the start.  Call this only once: afterwards the node keeps the state."""
         saved = SavedState(self._hard_state, self._snapshot or Snapshot(), tuple(self._entries))

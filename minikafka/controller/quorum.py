@@ -34,6 +34,7 @@ from durable.folder_names import ignores_case
 from minikafka.controller.controller import Controller
 from minikafka.controller.describe_quorum import describe_quorum
 from minikafka.controller.events import tell
+from minikafka.controller.fixed_voters import NotAVoter, check_voters
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.controller.known_records import known_records
 from minikafka.controller.sessions import Overheard
@@ -116,9 +117,10 @@ class Quorum:
 
         voters     id -> address
         folder     the directory of the log, which nothing else may use
-        on_failed  called when the disk has failed and this node must stop
+        on_failed  called when this node must stop, because the disk has failed or the cluster rejects it
 
         Raises CorruptJournal, Unreadable, OSError when what is on disk cannot be trusted.
+        Raises FolderError if `voters` has a node that is no voter of the stored log.
         """
         self.settings = settings
         self.me = me
@@ -126,7 +128,7 @@ class Quorum:
         self.random = random
         self.background = background
         self.loop = asyncio.get_running_loop()
-        self.failed = False  # whether the disk of the log has failed
+        self.failed = False  # whether this controller has stopped for good, as after a failure of its disk
         self._on_failed = on_failed
 
         # What this node knows from Raft.
@@ -165,6 +167,12 @@ class Quorum:
             on_failed=self._failed,
         )
         self.controller_settings = replace(controller_settings(settings), ignores_case=ignores_case(disk, folder))
+
+        # The voters are those of the first start (fixed_voters.py).
+        stored_voters = self.host.store.group(METADATA_GROUP).snapshot_membership.voters or frozenset(voters)
+        check_voters(voters.keys(), stored_voters, folder)
+        self.host.transport.fixed_members = stored_voters
+        self.host.transport.on_rejected = self._rejected
 
     def start(self) -> None:
         """Take part in the quorum; the listener is open by now, so that the others can speak to us."""
@@ -221,10 +229,16 @@ class Quorum:
         return max(others, key=lambda each: (progress[each].match_index, progress[each].recently_active), default=None)
 
     def _failed(self, error: BaseException) -> None:
-        """Resign after a disk failure, so that brokers ask the other controllers."""
+        """Resign after a failure, so that brokers ask the other controllers."""
         self.failed = True
         self._resign()
         self._on_failed(error)
+
+    def _rejected(self, voter: int) -> None:
+        """Stop if this controller does not vote yet, before it can bootstrap a second cluster beside that of `voter`."""
+        if METADATA_GROUP in self.host.refills:
+            self.host.stop()
+            self._failed(NotAVoter(self.me, voter))
 
     def is_active(self) -> bool:
         """Return whether this node is the active controller."""
