@@ -21,6 +21,7 @@ import errno
 import gc
 import os
 import signal
+import warnings
 from contextlib import suppress
 from typing import NoReturn
 
@@ -32,6 +33,11 @@ from serving.system import die_with_parent, highest_descriptor
 # The bytes written between two lines of progress, and between two fsyncs.  A single fsync at the end would keep the disk
 # busy with the whole file, and the fsync of the append-only file would wait behind it.
 REPORT_EVERY = 4 * 1024 * 1024
+
+# Python warns of a fork beside other threads, because a lock that one of them holds stays locked in the child.  Our
+# threads wait for the disk or the resolver, and the child needs none of their locks.  If warnings are errors, Python 3.15
+# raises this one after the child exists.  The snapshot would then fail, and nobody would reap the child.
+THREADS_WARNING = r"This process .* is multi-threaded"
 
 
 class ForkSnapshotter:
@@ -54,7 +60,9 @@ class ForkSnapshotter:
         # Block signals, or the child could run one of the parent's handlers before it has reset them.
         old_mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
-            child = os.fork()  # this returns in both processes: 0 in the child, and the child's id in the parent
+            with warnings.catch_warnings():
+                warnings.filterwarnings("ignore", THREADS_WARNING, DeprecationWarning)
+                child = os.fork()  # this returns in both processes: 0 in the child, and the child's id in the parent
             if child == 0:
                 self._run_child(parent, write_end, path, chunks)  # never returns
         except OSError:

@@ -8,7 +8,9 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
+import warnings
 from contextlib import suppress
 from unittest.mock import Mock
 
@@ -215,6 +217,38 @@ def test_the_report_decides_if_somebody_else_has_collected_the_child(run, tmp_pa
         return await ended
 
     assert run(main()) is None
+
+
+@pytest.fixture
+def another_thread():
+    ended = threading.Event()
+    thread = threading.Thread(target=ended.wait)
+    thread.start()
+    yield
+    ended.set()
+    thread.join()
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("action", ["error", "always"])
+def test_a_fork_beside_a_thread_neither_fails_nor_warns(run, tmp_path, another_thread, action):
+    """With "error", as under PYTHONWARNINGS=error, Python 3.15 would raise its warning after the fork."""
+    with warnings.catch_warnings(action=action, record=True) as caught:
+        outcome = run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
+    assert (outcome, caught) == ((None, 0, 4), [])
+
+
+@pytest.mark.smoke
+def test_another_warning_of_the_fork_is_not_hidden(run, tmp_path, monkeypatch):
+    fork = os.fork
+
+    def warn_and_fork():
+        warnings.warn("something else", DeprecationWarning, stacklevel=2)
+        return fork()
+
+    monkeypatch.setattr(os, "fork", warn_and_fork)
+    with pytest.warns(DeprecationWarning, match="something else"):
+        run(snapshot("fork", tmp_path / "temp", lambda progress: [b"data"]))
 
 
 @pytest.mark.smoke
