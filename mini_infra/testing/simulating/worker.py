@@ -11,6 +11,7 @@ import shutil
 import signal
 import sys
 import traceback
+import warnings
 from collections.abc import Generator
 from contextlib import suppress
 from pathlib import Path
@@ -85,7 +86,12 @@ class Worker:
             return Outcome("refused", f"A new process does not find the test {test}.\n{reason}")
         result = self._folder / "outcome"
         result.unlink(missing_ok=True)
-        if not (child := os.fork()):
+        # A library may have started a thread when it was imported.  Python then warns of the fork, and if warnings are
+        # errors, 3.15 raises that after the child exists.  The run needs no such thread, since it may not use any.
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
+            child = os.fork()
+        if child == 0:
             try:
                 item, plugins = self._items[test], self._items[test].config.pluginmanager
                 self._running = runs.Running(item, run, result)
