@@ -5,28 +5,32 @@ several of them may share a folder, each with its own `dbfilename`, and their cr
 *second name* of a log is therefore that of its snapshot, as in `dump.rdb.aof`.
 """
 
+from typing import TYPE_CHECKING
+
 from durable.disk import Disk
 from miniredis.persistence.aof_folder import LogFolder
-from miniredis.process.data_folder import DataFolder
+
+if TYPE_CHECKING:
+    from miniredis.engine import Engine
 
 
 class LogNames:
-    """The two names that one server's log may have in `data_folder`."""
+    """The two names that one server's log may have."""
 
-    def __init__(self, disk: Disk, data_folder: DataFolder) -> None:
+    def __init__(self, engine: Engine, disk: Disk) -> None:
         self.disk = disk
-        self.data_folder = data_folder
-        self.settings = data_folder.settings
+        self.engine = engine
+        self.settings = engine.settings
         self.usual = self.settings.appendfilename
         self.second = f"{self.settings.dbfilename}.aof"
 
-    def log(self, name: str) -> LogFolder:
+    def log(self, name: str, directory: str) -> LogFolder:
         """Return the log of this name, which may not exist.  Nothing is read."""
-        return LogFolder(self.disk, self.data_folder.path, self.settings.appenddirname, name)
+        return LogFolder(self.disk, directory, self.settings.appenddirname, name)
 
     def unread_log(self, name: str) -> LogFolder:
         """Return a log that this server has not loaded, with its manifest.  Raises ManifestError, OSError."""
-        log = self.log(name)
+        log = self.log(name, self.engine.data_folder.path)
         log.read()
         log.is_unread = log.has_data_of_its_own
         return log
@@ -50,4 +54,4 @@ class LogNames:
 
     def is_in_use(self, log: LogFolder) -> bool:
         """Return whether another running server writes `log`."""
-        return self.data_folder.is_claimed_by_another(log.claim)
+        return self.engine.data_folder.is_claimed_by_another(log.claim)

@@ -59,8 +59,8 @@ class Pairing:
         self.settings = engine.settings
         self.engine = engine
         self.disk = disk
-        self.names = LogNames(disk, engine.data_folder)
-        self.folder = self.names.log(self.names.usual)
+        self.names = LogNames(engine, disk)
+        self.folder = self.names.log(self.names.usual, engine.data_folder.path)
         self._began_as_crash_log = self.settings.appendonly and not self.log_is_requested
         self._passed_over: list[str] = []  # the names of this server's logs that the start has not loaded
 
@@ -126,7 +126,7 @@ class Pairing:
         """Set `folder` to this server's log, and return whether the start must load it.  Raises ManifestError, OSError."""
         settings = self.settings
         usual = self.folder
-        second = self.names.log(self.names.second)
+        second = self.names.log(self.names.second, usual.directory)
         try:
             usual.read()
             second.read()
