@@ -76,7 +76,8 @@ class Follower:
         for at_ms, callback in self._timers():
             if at_ms <= moment_ms or (callback is limits.catch_up and not is_blocked):
                 return True
-        return bool(broker.dead_letters) or (member is not None and member.transit.can_forward)
+        has_letters_in_cluster = member is not None and (member.transit.can_forward or member.intake.can_take)
+        return bool(broker.dead_letters) or has_letters_in_cluster
 
     def _next_step_ms(self) -> int | None:
         """Return how long it is until the next timer, without the retries that cannot succeed."""

@@ -1,7 +1,8 @@
-"""The size of all quorum queues together, which every node holds in memory and writes into each snapshot."""
+"""The size of all quorum queues and their waiting dead letters, which every node holds in memory and in each snapshot."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from itertools import chain
 from operator import attrgetter
@@ -13,6 +14,8 @@ from minirabbit.resources.paging import holders
 
 if TYPE_CHECKING:
     from minirabbit.cluster.replica import Replica
+
+logger = logging.getLogger("minirabbit")
 
 
 class Backlog:
@@ -31,6 +34,7 @@ class Backlog:
         self._header_bytes = 0.0  # the average, less SMALL_HEADER_BYTES
         self._new_header_bytes = float("inf")  # of large headers since the average was found; at first it is unknown
         self._measured_at = -1  # the index of the log at the last `measure`
+        self._absent_homes: set[int] = set()  # those of which the present alarm has warned
 
     def add(self, headers: Sequence[bytes], bodies: Sequence[bytes], copies: int) -> None:
         """Add the size of newly published messages to the backlog.  Each of them went to `copies` queues."""
@@ -47,7 +51,7 @@ class Backlog:
         if self._measured_at == replica.applied:
             return self.size_bytes
         queues = holders(replica.queues.values())
-        size_bytes = sum(queue.memory_bytes for queue in queues)
+        size_bytes = sum(queue.memory_bytes for queue in queues) + replica.letters.size_bytes
         count = sum(queue.ready_count + queue.unacked for queue in queues)
 
         # Measuring the headers visits every message.  So do it only if they decide about the limit, or have grown much.
@@ -65,3 +69,19 @@ class Backlog:
         self.added_bytes = 0
         self._measured_at = replica.applied
         return self.size_bytes
+
+    def warn_of_absent_homes(self, has_alarm: bool) -> None:
+        """Log once in each alarm of the backlog that dead letters wait for a node that is down.  No queue shows them."""
+        member = self._replica.member
+        if not (has_alarm and member.serving):
+            self._absent_homes.clear()
+            return
+        for home, count in self._replica.letters.counts_by_home().items():
+            if home not in member.online and home not in self._absent_homes:
+                self._absent_homes.add(home)
+                text = (
+                    "Dead letters that take room in the full backlog, because %s is down: %d.  "
+                    "Start that node, with an empty folder if its own is lost, or delete their target queues, such as %r"
+                )
+                target = next(each for each in self._replica.letters.by_target if each.home == home)
+                logger.warning(text, member.names[home], count, target.name)

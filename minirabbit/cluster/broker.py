@@ -90,6 +90,9 @@ class ClusterBroker(Broker):
         of_quorum_queues = self.cluster.replica.services.large_headers
         return self.large_headers.size_bytes + of_quorum_queues.size_bytes
 
+    def memory_bytes(self) -> int:
+        return super().memory_bytes() + self.cluster.replica.letters.size_bytes
+
     def confirm(self, batch: int) -> None:
         self.cluster.home.send_answers(batch, is_durable=True)
 

@@ -14,14 +14,15 @@ import json
 from durable.disk import Disk
 from durable.real_disk import make_private
 from durable.replace_file import replace_file
+from minirabbit.cluster.log_format import GUARDS, LOG_FORMAT
 from minirabbit.settings.typed_settings import RabbitSettings
 from minirabbit.starting import MEMBER_FILE, in_use, unusable
 from raft.storage import was_founded
 
 FORMAT = 5
 """The formats from 2 on have the same fields.  The number only keeps away the releases that would misread the log."""
-GUARDED_FORMAT = 6
-"""The format of a guarded member, which 0.16.0 refuses (log_format.py)."""
+GUARDED_FORMAT = GUARDS[LOG_FORMAT].number
+"""The format of a member whose log has had the latest upgrade (log_format.py)."""
 FIELDS = {"format": int, "name": str, "members": list, "cluster_id": str, "may_vote": bool, "stopped_at": int}
 REMEDY = "If the other members have the data, empty the folder: they will fill it again, except for its classic queues"
 
@@ -31,7 +32,7 @@ class MemberFile:
 
     cluster_id   the id that the cluster got at its bootstrap; "" while this member does not know it
     may_vote     whether the log in this folder holds all votes and acknowledged entries of this member
-    format       FORMAT or GUARDED_FORMAT.  It never goes down
+    format       from FORMAT to GUARDED_FORMAT.  It never goes down
     stopped_at   after a clean stop, the index of the last entry that was applied; otherwise 0
     """
 
@@ -125,8 +126,8 @@ class MemberFile:
         self.may_vote = may_vote
         self.stopped_at = stopped_at
 
-    def guard(self) -> None:
-        """Give the file GUARDED_FORMAT durably, unless it has that already.  Raises OSError."""
-        if self.format < GUARDED_FORMAT:
-            self.format = GUARDED_FORMAT
+    def guard(self, number: int) -> None:
+        """Give the file this format durably, unless it has that or a later one already.  Raises OSError."""
+        if self.format < number:
+            self.format = number
             self.save(stopped_at=self.stopped_at)

@@ -177,9 +177,14 @@ def delete(node: Forwarder, channel: Channel, method: m.QueueDelete) -> Steps:
     if queue.home == LOG:
         return (yield node.define(channel, method))
 
+    # Dead letters that wait for a lost node would fill the backlog for good.  So their target may go without its home.
+    member = node.member
+    holds_up_letters = queue.home not in member.online and queue in member.replica.letters.by_target
+    needs_home = method.if_unused or method.if_empty or not holds_up_letters
     count = 0
-    with suppress(QueueGone):
-        count = yield from ask(queue, "delete", queue.number, method.if_unused, method.if_empty)
+    if needs_home:
+        with suppress(QueueGone):
+            count = yield from ask(queue, "delete", queue.number, method.if_unused, method.if_empty)
     yield node.member.everywhere(node.outboxes[LOG].ask("remove", queue.number))
     return m.QueueDeleteOk(count)
 

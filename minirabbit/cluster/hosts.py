@@ -8,9 +8,9 @@ A classic queue's *home* is the one node that has its messages; a quorum queue h
 
     a dead letter   to a quorum queue                  to a classic queue
     from classic    through transit.py                 directly if both have one home, else through transit.py
-    from quorum     directly, in the same log entry    each node applies the entry, and the home takes the letter
+    from quorum     directly, in the same log entry    it waits on every node until the home has it (waiting_letters.py)
 
-A home that was away takes its letters when it catches up with the log.  It misses those that a snapshot skips.
+Before LETTERS_FORMAT, only the home takes such a letter, when it applies the entry.  It misses those that a snapshot skips.
 Every node logs that a quorum queue has lost a dead letter, but not again when it replays that entry after a restart.
 """
 
@@ -20,9 +20,9 @@ from collections.abc import Iterable
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, cast
 
-from minirabbit.cluster.log_format import SIZES_FORMAT, SPARING_FORMAT
+from minirabbit.cluster.log_format import LETTERS_FORMAT, SIZES_FORMAT, SPARING_FORMAT
 from minirabbit.cluster.proxies import LOG, QueueProxy
-from minirabbit.lost_letters import warn_of_refusal
+from minirabbit.lost_letters import warn_of_deleted_target, warn_of_refusal
 from minirabbit.queues.arguments import QUORUM
 from minirabbit.queues.held_letters import UNDER_WAY, full_target
 from minirabbit.queues.quorum_queue import QuorumQueue, copy_of
@@ -89,6 +89,7 @@ class ClusterHost(VirtualHost):
         super()._drop(proxy)
         del member.replica.proxies[proxy.number]
         member.home.forget_deleted(proxy.number)
+        self._quorum_host.drop_waiting_letters(proxy)
         local = proxy.local
         proxy.local = None
         if local is None:
@@ -163,16 +164,27 @@ class QuorumHost(VirtualHost):
         return [queues.get(proxy.number, proxy) for proxy in sorted(proxies, key=attrgetter("number"))]
 
     def _send_letter(self, target: Queue, letter: Message, properties: Properties) -> None:
-        """Publish a dead letter at most once.  Every node gets here, so for a classic queue only its home does it."""
+        """Publish a dead letter, or let it wait for the home of a classic queue.  Every node gets here."""
         member = self._member
         if not isinstance(target, QueueProxy):
             accepted = target.publish(letter, properties)
             if not accepted and not self._is_replaying:
                 warn_of_refusal(target, letter)
+        elif self.log_format >= LETTERS_FORMAT:
+            entry = member.replica.letters.add(target, letter)
+            if target.home == member.id:
+                member.intake.on_letter(entry)
         elif target.home == member.id and member.replica.applied > member.replayed:
             # An earlier run has sent the letters of the entries up to `replayed`.  This one is new.  It is copied, because
             # the message log will set its `number`.
             member.transit.send(target, copy_of(letter, letter.header), properties)
+
+    def drop_waiting_letters(self, target: QueueProxy) -> None:
+        """Drop the letters for a deleted queue.  Warn only if its home is down: otherwise it has most likely had them."""
+        member = self._member
+        dropped = member.replica.letters.drop(target)
+        if dropped and target.home not in member.online and not self._is_replaying:
+            warn_of_deleted_target(len(dropped), dropped[0].message)
 
     def _warn_of_no_route(self, source: Queue, letter: Message) -> None:
         if not self._is_replaying:

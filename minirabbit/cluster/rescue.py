@@ -1,7 +1,7 @@
 """Disaster recovery after a lost majority: converts the folder of one member into a folder for a single node.
 
-    raft/      its snapshot, then all its entries ──▶ definitions, quorum queues ──┐
-    classic/   this member's classic queues, and dead letters in transit ──────────┴──▶ definitions/, messages/
+    raft/      its snapshot, then all its entries ──▶ definitions, quorum queues, waiting dead letters ──┐
+    classic/   this member's classic queues, and dead letters in transit ────────────────────────────────┴──▶ the new folder
 
 The last entries are applied although they may not be committed.  A follower hears of a commit after the publisher has
 its confirm, so leaving them out would lose confirmed messages.
@@ -23,6 +23,7 @@ from durable.disk import Disk
 from durable.journal import CorruptJournal
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.folder import MemberFile
+from minirabbit.cluster.letter_intake import CHECKPOINT
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.proxies import LOG, QueueProxy
 from minirabbit.message import Message
@@ -144,6 +145,9 @@ class _Survivor:
         self._held = classic.log.recover([value["number"] for _, value in self._records])
         self._at_home = {value["queue"]: value["number"] for _, value in self._records if "queue" in value}
         self._in_transit = {value["target"]: value["number"] for _, value in self._records if "target" in value}
+        for _, value in self._records:
+            if CHECKPOINT in value:
+                self.member.intake.recover(value["number"], self._held[value["number"]])
         self._unacked: dict[int, list[Entry]] = defaultdict(list)
         self._uncertain = 0  # how many entries were applied that may not be committed
 
@@ -186,7 +190,7 @@ class _Survivor:
             if queue.held_letters is not None:
                 yield from self._quorum_entries(queue.held_letters.in_memory(), HELD)
         yield from self._stored_entries(self._at_home.get(proxy.number))
-        for letter in self._letters_for(proxy.number):
+        for letter in chain(self._letters_for(proxy.number), self._waiting_letters_for(proxy)):
             properties = properties_of(letter.header)
             expires_at_ms = proxy.rules.expiry_of(properties, self.member.broker.now_ms)
             yield _Row(letter, expires_at_ms, min(properties.priority, proxy.max_priority), deliveries=0)
@@ -219,6 +223,14 @@ class _Survivor:
         line = self.member.transit.lines.get(target)
         if line is not None:
             while (entry := line.get(no_ack=True)) is not None:
+                yield entry.message
+
+    def _waiting_letters_for(self, target: QueueProxy) -> Iterator[Message]:
+        """Yield the dead letters that wait in the replicated state, except those that this folder has taken."""
+        member = self.member
+        taken_up_to = member.intake.checkpoint if target.home == member.id else 0
+        for entry in member.replica.letters.by_target.get(target, ()):
+            if entry.position > taken_up_to:
                 yield entry.message
 
     def missing(self) -> Iterator[str]:

@@ -6,7 +6,7 @@ One turn of the event loop has three steps:
 2  this node's classic queues carry out its own commands            the message log is written
 3  events reach the sessions; commands and events leave             then each client gets its output
 
-A member whose log is upgraded is *guarded*: its links and its folder have a version that 0.16.0 refuses
+A member whose log is upgraded is *guarded*: its links and its folder have a version that earlier releases refuse
 (log_format.py).  The *reserve* is space kept for a full disk (disk_space.py).
 """
 
@@ -20,10 +20,10 @@ from minirabbit.client_socket import Client
 from minirabbit.cluster.broker import ClusterBroker
 from minirabbit.cluster.consensus import PROPOSAL, RAFT, Consensus
 from minirabbit.cluster.disk_space import RESERVE_BYTES, DiskSpace
-from minirabbit.cluster.folder import GUARDED_FORMAT, MemberFile
+from minirabbit.cluster.folder import MemberFile
 from minirabbit.cluster.home import Home
-from minirabbit.cluster.links import GUARDED_VERSION, Links
-from minirabbit.cluster.log_format import BCC_FORMAT
+from minirabbit.cluster.links import Links
+from minirabbit.cluster.log_format import GUARDS
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.passwords import refuse_unprotected_passwords
@@ -104,8 +104,7 @@ class ClusterServer(Server):
         self._start_ended = asyncio.Event()  # the port has been opened, or the definitions are refused
         self._port = Port(self.listener, endpoints)
         self._links = Links(self.settings, self.broker.random, self, lambda: self._file.cluster_id)
-        if self._file.format == GUARDED_FORMAT:
-            self._links.version = GUARDED_VERSION
+        self._links.version = self._file.format  # a guard gives both the same number
         await self._port.reserve()
         await self._links.listen()  # before the logs are read, so that others can tell a slow start from an absent node
 
@@ -246,16 +245,18 @@ class ClusterServer(Server):
             super()._fail(error)
 
     def _on_upgraded(self) -> None:
-        """Keep 0.16.0 away, before a snapshot can take the place of the UPGRADE at which it would stop."""
-        if self.broker.cluster.replica.log_format >= BCC_FORMAT and self._file.format < GUARDED_FORMAT:
-            logger.info("All members have been upgraded.  From now on, none can go back to 0.16.0 or earlier")
-            self._guard()
+        """Keep earlier releases away, before a snapshot can take the place of the UPGRADE at which they would stop."""
+        guard = GUARDS.get(self.broker.cluster.replica.log_format)
+        if guard is not None and self._file.format < guard.number:
+            text = "All members have been upgraded.  From now on, none can go back to %s or earlier"
+            logger.info(text, guard.last_refusing_release)
+            self._guard(guard.number)
 
-    def _guard(self) -> bool:
-        """Guard the later links and the folder.  If that fails, stop and return False."""
-        self._links.version = GUARDED_VERSION
+    def _guard(self, number: int) -> bool:
+        """Give the later links and the folder at least this number.  If that fails, stop and return False."""
+        self._links.version = max(self._links.version, number)
         try:
-            self._file.guard()
+            self._file.guard(number)
         except OSError as error:
             self._fail(error)
             return False
@@ -266,7 +267,7 @@ class ClusterServer(Server):
     def linked(self, member: int) -> None:
         """Take note of a new link.  If it is guarded, so is this member from now on, before any entry crosses it."""
         self.begin_turn()
-        if self._links.linked[member].version == GUARDED_VERSION and not self._guard():
+        if not self._guard(self._links.linked[member].version):
             return
         self._consensus.on_linked(member)
         self.broker.cluster.on_linked(member)

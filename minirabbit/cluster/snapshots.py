@@ -1,6 +1,7 @@
 """The replicated state as bytes, and back.  A snapshot lets Raft forget its log, and refills a node that is far behind.
 
-    head    one msgpack map: the members, the definitions, each quorum queue without its messages, the consumers, the timers
+    head    one msgpack map: the members, the definitions, each quorum queue without its messages, the consumers, the timers,
+            and how many dead letters wait for each classic queue
     rows    msgpack arrays of messages, in the order in which the head counts them.  A large body is in one row only
 
 Encoding a large backlog takes seconds, and meanwhile the queues go on.  So `capture` copies only pointers and small numbers,
@@ -27,6 +28,7 @@ from minirabbit.cluster.log_entries import JoinSettings
 from minirabbit.cluster.log_format import OLDEST_FORMAT
 from minirabbit.cluster.queue_server import ConsumerStandIn
 from minirabbit.cluster.state_machine import Incarnation
+from minirabbit.cluster.waiting_letters import WaitingLetters
 from minirabbit.definitions import stored
 from minirabbit.message import Message
 from minirabbit.queues import limits
@@ -74,7 +76,7 @@ def capture(replica: Replica) -> Iterator[bytes]:
             for consumer in channel.consumers.values():
                 consumers[consumer] = (node, consumer.number)
 
-    entries: list[Entry] = []  # the members and then the queues add their messages, in the order of the rows
+    entries: list[Entry] = []  # the members, the queues and the letters add their messages, in the order of the rows
     head = {
         "replica": _get(replica, OF_THE_REPLICA),
         "now_ms": replica.services.now_ms,
@@ -86,6 +88,8 @@ def capture(replica: Replica) -> Iterator[bytes]:
         "timers": [(at, queue.number, isinstance(queue, HeldLetters), TIMERS.index(callback))
                    for at, queue, callback in replica.services.timers.pending()],
     }  # fmt: skip
+    if replica.letters.last_position:  # its rows come after those of the queues
+        head["letters"] = _letters_state(replica.letters, entries)
     if replica.ahead_ms:
         head["ahead_ms"] = replica.ahead_ms
     if replica.log_format != OLDEST_FORMAT:
@@ -196,6 +200,15 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
     return (*state, extras) if extras else state
 
 
+def _letters_state(letters: WaitingLetters, entries: list[Entry]) -> tuple[Any, ...]:
+    """Return the last position and the count for each target, and add the waiting letters to `entries`."""
+    counts = []
+    for target, waiting in letters.by_target.items():
+        counts.append((target.number, len(waiting)))
+        entries += waiting
+    return letters.last_position, counts
+
+
 # -- restoring it ---------------------------------------------------------------------------------------------------------
 
 
@@ -228,6 +241,7 @@ def restore(replica: Replica, data: bytes) -> None:
     for state in head["queues"]:
         number, *_ = state
         _restore_queue(replica.queues[number], state, consumers, rows)
+    _restore_letters(replica, head.get("letters", (0, ())), rows)
 
     # Replace the timers that the new queues have set.
     timers = replica.services.timers
@@ -338,6 +352,15 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         letters._pause_ms, reached, letters_state = held
         letters._reached = {position: set(targets) for position, targets in reached}
         _restore_queue(letters, letters_state, consumers, rows)
+
+
+def _restore_letters(replica: Replica, state: Any, rows: Rows) -> None:
+    """Restore what `_letters_state` has returned, and take the letters from `rows`."""
+    last_position, counts = state
+    replica.letters = WaitingLetters(last_position)
+    for target, count in counts:
+        for address, header, body, _, _, position in islice(rows, count):
+            replica.letters.put(replica.proxies[target], Message(address, header, body, persistent=True), position)
 
 
 def _entry(queue: Queue, row: tuple[Any, ...]) -> Entry:

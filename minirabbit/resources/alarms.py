@@ -12,7 +12,7 @@ from collections.abc import Iterator
 MEMORY = "memory"
 DISK = "disk"
 BACKLOG = "room for quorum queues"
-"""The resource that is low when the backlog, the messages of all quorum queues, has reached its limit."""
+"""The resource that is low when the backlog, all that quorum queues hold in memory, has reached its limit."""
 
 
 class Alarms:

@@ -77,7 +77,7 @@ def test_the_folder_of_another_member_or_of_other_members_is_refused(folder):
         (b"\xff[1]", "member.json is damaged"),
         (b"[1]", "member.json is damaged"),
         (b'{"format": 1, "name": "a"}', "member.json is damaged"),
-        (b'{"format": 7}', "a later version has written it"),
+        (b'{"format": 8}', "a later version has written it"),
     ],
 )
 def test_data_without_a_readable_file_is_refused(folder, content, reason):

@@ -82,7 +82,11 @@ def test_a_confirmed_message_and_its_dead_letter_are_there_although_the_survivor
 @pytest.mark.heavy
 @pytest.mark.parametrize(
     ("place", "more"),
-    [("classic here", {}), ("quorum", {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"})],
+    [
+        ("classic here", {}),
+        ("quorum", {}),
+        ("quorum", {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}),
+    ],
 )
 def test_dead_letters_that_waited_for_a_lost_node_arrive_and_deadlines_stay(place, more):
     async def scenario(nodes):
@@ -98,6 +102,20 @@ def test_dead_letters_that_waited_for_a_lost_node_arrive_and_deadlines_stay(plac
         return at_once, await nodes.drain("dead")
 
     assert on_three_nodes(scenario) == ([b"early"], [b"late"])
+
+
+@pytest.mark.heavy
+def test_a_dead_letter_that_the_survivor_has_taken_but_not_reported_arrives_once():
+    async def scenario(nodes):
+        await nodes.declare("dead", "classic here")
+        await nodes.declare("q", **dead_letters_to("dead"))
+        nodes.member("n2").intake._report = lambda: None
+        await publish(nodes, "q", b"x", expiration="1")
+        await asyncio.sleep(1)
+        await rescued(nodes)
+        return await nodes.drain("dead")
+
+    assert on_three_nodes(scenario) == [b"x"]
 
 
 def test_a_disk_that_refuses_the_messages_fails_the_rescue():

@@ -33,7 +33,7 @@ def kinds():
     payloads = constants(member, bytes) | constants(consensus, bytes)
     stored = {name: value for name, value in vars(snapshots).items() if name.startswith("OF_")}
     return {
-        "hello": [f"version={each}" for each in (links.VERSION, links.GUARDED_VERSION)],
+        "hello": [f"version={each}" for each in links.VERSIONS],
         **{f"payload {name}": [f"letter={letter.decode()}"] for name, letter in payloads.items()},
         **commands_of(Home, "link command"),
         **{f"error {each.__name__}": [f"number={number}"] for number, each in enumerate(commands.ERRORS)},

@@ -14,7 +14,7 @@ from minirabbit.broker import Broker
 from minirabbit.client import connect
 from minirabbit.client_socket import Client as ClientSocket
 from minirabbit.cluster.consensus import Consensus
-from minirabbit.cluster.hosts import QuorumHost
+from minirabbit.cluster.letter_intake import LetterIntake
 from minirabbit.cluster.links import Links
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.server import ClusterServer
@@ -300,9 +300,9 @@ PLANTED_BUGS = {
     "STOPS": ("three nodes: dead letters from classic to quorum",
               Change(Transit.send, "durable=target.durable", "durable=False")),
     "STOPS, a late home": ("three nodes: dead letters from quorum to classic",
-                           Change(QuorumHost._send_letter, "member.replica.applied > member.replayed", "member.has_joined")),
+                           Change(Member.on_joined, "self.intake.on_joined()", "pass")),
     "STOPS, a second replay": ("three nodes: dead letters from quorum to classic",
-                               Change(QuorumHost._send_letter, "member.replica.applied > member.replayed", "True")),
+                               Change(LetterIntake._take, "position > self.checkpoint and ", "")),
     "STOPS, acks": ("three nodes: the last acks", Change(ClusterServer._leave, "each.is_idle", "True")),
     "STOPS, one node": ("one node: dead letters",
                         Change(Broker.recover, "self.end_turn()", "self.dead_letters.clear()")),
