@@ -1,8 +1,7 @@
 """The guarantees of a cluster.  Routing, order, expiry and limits are checked as for one server (rabbit/checker.py).
 
     no loss        A confirmed message is delivered, unless it was in a classic queue whose node's folder was emptied.
-                   A dead letter from a quorum queue to a classic one may be lost if the target's node crashes or is refilled
-                   from a snapshot, unless it is guaranteed at least once.
+                   So is its dead letter, except under the rules that a rolling upgrade from 0.17.0 begins with.
     no duplicate   A queue delivers a message at most once without the flag `redelivered`.
     settlement     If a quorum queue has answered a request, the acks before it on that channel are final.  So the
                    consumer has also kept these deliveries until then.
@@ -29,7 +28,8 @@ class History(checker.History):
     """All that the clients of a cluster saw.
 
     emptied_at   for a node, the last time at which its folder was emptied
-    missed_at    for a node, the last time at which it has crashed or was refilled.  A harness may not know that
+    missed_at    for a node, the last time at which it has crashed or was refilled
+    upgraded_at  when the log got the format in which dead letters wait for the node of a classic queue
     wrong_clocks whether a clock has been wrong so far
     """
 
@@ -41,6 +41,7 @@ class History(checker.History):
         super().__init__(Windows())
         self.emptied_at: dict[int, float] = {}
         self.missed_at: dict[int, float] = {}
+        self.upgraded_at = -inf
         self.wrong_clocks = False
 
     def node_of(self, message: Message) -> str:
@@ -139,8 +140,11 @@ class History(checker.History):
             return True
         if queue.has_auto_ack and message.sent_at < self.calm_at:
             return True  # a consumer with `no-ack` is sent messages until its node is declared down
+
+        # Before the upgrade, a node misses the dead letters of quorum queues if it crashes or is refilled from a snapshot.
         source = self._source(message, queue)
         is_at_most_once = source and source.quorum and not (queue.quorum or queue.at_least_once)
-        if is_at_most_once and message.sent_at < min(self.missed_at.get(queue.home, inf), self.calm_at):
+        missed_at = self.missed_at.get(queue.home, -inf)
+        if is_at_most_once and message.sent_at < min(self.upgraded_at, missed_at, self.calm_at):
             return True
         return super()._may_lose(message, queue)

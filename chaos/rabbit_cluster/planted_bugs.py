@@ -13,6 +13,7 @@ from minirabbit.cluster.consensus import Consensus
 from minirabbit.cluster.forwarding import Forwarder
 from minirabbit.cluster.home import Home
 from minirabbit.cluster.hosts import QuorumHost
+from minirabbit.cluster.letter_intake import LetterIntake
 from minirabbit.cluster.member import Member
 from minirabbit.cluster.outbox import Outbox
 from minirabbit.cluster.proposals import Proposals
@@ -36,6 +37,7 @@ def under(
     clocks: str = "right",
     sleeps: bool = False,
     fills_disk: bool = False,
+    absence: str = "none",
     reuses_name: bool = False,
     change: str = "none",
     client_dies: bool = False,
@@ -49,7 +51,7 @@ def under(
         replace(plan, **fields), 3, snapshot_after, storm, 3 if storm else 0, storm_s=1.0, small_limits=small_limits
     )
     shape = replace(shape, stops=stops, clocks=clocks, sleeps=sleeps, fills_disk=fills_disk, reuses_name=reuses_name)
-    shape = replace(shape, change=change, client_dies=client_dies)
+    shape = replace(shape, change=change, client_dies=client_dies, absence=absence)
 
     async def judge(world: World) -> object:
         return await judge_shape(world, shape)
@@ -136,6 +138,12 @@ BUGS = [
     Bug("letter-not-held", "A quorum queue lets go of a dead letter before the classic target has it.",
         Change(QuorumHost._offer_letter, "return UNDER_WAY", 'return ""'),
         verdict="is lost", needs=under("pledges", "blackout"), seed=2),
+    Bug("snapshot-skips-letters", "No replica keeps the dead letters for a classic queue, so its home misses some.",
+        Change(QuorumHost._send_letter, "self.log_format >= LETTERS_FORMAT", "False"),
+        verdict="is lost", needs=under("fresh", absence="stop", snapshot_after=1000, small_limits=True), seed=1),
+    Bug("letter-reported-early", "A home tells the log that it has a dead letter before its message log is durable.",
+        Change(LetterIntake._report, " and self._undurable[0].batch <= self._store.durable_batch", ""),
+        verdict="is lost", needs=under("fresh", "blackout", workload=REJECTING), seed=2),
     Bug("full-disk-drops-letters", "A home answers for a full disk as for a full queue, so the dead letter is dropped.",
         Change(QueueServer.publish, "DiskFull() if queue.accepts(message) else False", "False"),
         verdict="is lost", needs=under("errands", fills_disk=True, workload=REJECTING), seed=3),
@@ -150,7 +158,7 @@ BUGS = [
         Change(Transit.send, "durable=target.durable", "durable=False"),
         verdict="is lost", needs=under("chores", stops="one after the other", workload=REJECTING), seed=1),
     Bug("letter-before-join", "A node that starts drops the dead letters for its classic queues until it has joined.",
-        Change(QuorumHost._send_letter, "member.replica.applied > member.replayed", "member.has_joined"),
+        Change(Member.on_joined, "self.intake.on_joined()", "pass"),
         verdict="is lost", needs=under("fresh", stops="each in turn", workload=REJECTING), seed=1),
     Bug("leaders-own-time", "A leader writes its own time into the log, so timers stand still after a clock was ahead.",
         Change(Consensus._append, "log_time.now_ms()", "broker.clock.now_ms()"),

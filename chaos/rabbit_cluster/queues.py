@@ -30,6 +30,7 @@ from chaos.rabbit.wire import Client
 PULSE = "pulse"
 ERRANDS = "errands"
 SCRAPS = Queue("scraps", ordered=False, home=3)
+ARCHIVE = Queue("archive", "nobody", ordered=False, home=3)
 QUORUM: dict[str, object] = {"x-queue-type": "quorum"}
 
 
@@ -58,7 +59,7 @@ QUEUES = {
         SCRAPS,
         Queue("solo", "single", arguments={**QUORUM, "x-single-active-consumer": True}),
         Queue(PULSE, "nobody", arguments=QUORUM),
-        Queue("archive", "nobody", ordered=False, home=3),
+        ARCHIVE,
     )
 }
 DIRECT = ("fresh", "delay", "short", "trials", "claims", "pledges", "chores", "strict", "solo", "gifts")

@@ -4,7 +4,8 @@
                  get the deliveries that the others held.  A minority confirms nothing, and closes its clients in time.
                  A short stall of some disks, or a long one of all, closes no client and causes no election
     2  a flood   a backlog above the limit blocks publishers on every node, until a consumer has taken it
-    3  a storm   faults of all nodes, which overlap, and then a full or a lost disk; no progress is demanded (nemesis.py)
+    3  a storm   faults of all nodes, which overlap, and then a full or a lost disk, or an absence that outlasts the
+                 log; no progress is demanded (nemesis.py)
     4  stops     one node, each in turn, or all get SIGTERM and start again.  In 3 and 4, clocks may be wrong
     5  a sleep   of all nodes, for longer than a lease.  Transient queues stay, and exclusive ones go
     6  the calm  every node must serve again, and every queue is read to its end (checker.py)
@@ -100,7 +101,7 @@ class Plan:
 class Report(scenario.Report):
     """The numbers of one server's report, and for each outage how long confirms have paused."""
 
-    MAY_BE_LOST: ClassVar[str] = "dead letters, which are sent at most once by default"
+    MAY_BE_LOST: ClassVar[str] = "automatic acks, a lost disk, and dead letters before an upgrade of the log"
 
     pauses_s: dict[str, list[float]] = field(default_factory=dict)
 

@@ -1,13 +1,14 @@
 """`mini simulate rabbit-cluster`: the scenario of scenario.py on simulated hosts, with the checks of invariants.py.
 
 The seed draws the number of nodes, their settings, the queues, the clients' workload, an outage, a stall, the storm's faults,
-a full or a lost disk, graceful shutdowns, wrong clocks, a sleep of all nodes, a rolling upgrade, a change
+a full or a lost disk, a long absence, graceful shutdowns, wrong clocks, a sleep of all nodes, a rolling upgrade, a change
 right before a power failure, a crash during a start or a stop, a reused name, and a client that dies inside a commit.
 """
 
 import asyncio
 import signal
-from contextlib import ExitStack
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
@@ -16,7 +17,7 @@ from typing import Any
 from unittest.mock import patch
 
 from chaos.clocks import WrongClocks, draw_clocks
-from chaos.frame import wait_until
+from chaos.frame import Violated, wait_until
 from chaos.rabbit.clients import Workload
 from chaos.rabbit.host import FOLDER, MEMORY_BYTES, PORT
 from chaos.rabbit.queues import NEWS
@@ -25,14 +26,14 @@ from chaos.rabbit_cluster import invariants, nemesis, scenario
 from chaos.rabbit_cluster.clients import KINDS
 from chaos.rabbit_cluster.dying_client import check_dying_client
 from chaos.rabbit_cluster.fuzzer import Fuzzer
-from chaos.rabbit_cluster.queues import DIRECT, ERRANDS
+from chaos.rabbit_cluster.queues import ARCHIVE, DIRECT, ERRANDS
 from chaos.rabbit_cluster.scenario import Plan, Report, Run
 from chaos.redis_ha.invariants import after
 from chaos.simulated import meet_all, stop_request
 from chaos.slow_disks import STALL_S, drawn_group_commit, stall_disks
 from minirabbit.cluster import commands, consensus, outbox, proxies, queue_server, snapshots, transit
 from minirabbit.cluster.changes import encode_change
-from minirabbit.cluster.log_format import OLDEST_FORMAT
+from minirabbit.cluster.log_format import LETTERS_FORMAT, OLDEST_FORMAT
 from minirabbit.cluster.replica import join_settings
 from minirabbit.cluster.server import ClusterServer
 from minirabbit.connections import fair_share
@@ -49,6 +50,8 @@ CLUSTER_PORT = 25672
 ROUTES = (NEWS, "nowhere", *DIRECT)
 SMALL_BACKLOG = 200_000  # more than the clients ever leave in the queues
 FULL_DISK_S = 3.0
+ABSENCE_S = 20.0  # at most
+ABSENCES = ("stop", "kill", "power_loss")
 FREE_BYTES = 1024**3  # of a disk that is not full
 RESERVE_BYTES = 256 * 1024  # for the Raft log.  The default would only cost time
 STALLS_S = {"one disk": STALL_S, "all disks": STALL_S, "all disks, beyond the lease": 2 * STALL_S}
@@ -88,6 +91,7 @@ class Shape:
     sleeps: bool = False  # all nodes at once, after all other faults
     upgrades: bool = False  # until its first restart, each node joins with an earlier log format
     fills_disk: bool = False  # after the storm, under the target of the route ERRANDS
+    absence: str = "none"  # one of ABSENCES, after the storm.  The home of ARCHIVE stays away until it needs a snapshot
     reuses_name: bool = False  # after all other checks
     change: str = "none"  # one of scenario.CHANGES, right before a power failure of all nodes
     crashes_during: str = "none"  # a "start" or a "stop" that follows that power failure
@@ -139,6 +143,10 @@ def draw_shape(world: World) -> Shape:
     if world.draw("full disk", (False, False, False, True)):  # it takes the place of a route and of a fault
         plan = replace(plan, routes=(ERRANDS, *plan.routes[1:]))
         shape = replace(shape, fills_disk=True, storm_faults=shape.storm_faults - 1)
+    if shape.small_limits:  # otherwise the leader keeps too many entries
+        shape = replace(shape, absence=world.draw("long absence", ("none",) * 3 + ABSENCES))
+    if shape.absence != "none" and "fresh" not in plan.routes:  # its messages expire into ARCHIVE
+        plan = replace(plan, routes=(*plan.routes[:2], "fresh"))
     stops = world.draw("orderly stops", ("none", *nemesis.STOPS))
     shape = replace(shape, fast_paths=world.draw("fast paths", FAST_PATHS))
     shape = replace(shape, loses_disk=world.draw("lost disk", (False, False, True)))
@@ -161,11 +169,13 @@ class SimulatedHarness(nemesis.Cluster):
         super().__init__(world, shape.nodes)
         self.violations: list[str] = []
         self.has_set_a_policy = False
+        self.has_refilled_with_letters = False  # whether a node's snapshot had dead letters that waited for that node
         self._versions = shape.versions
         self._has_full_disks = shape.fills_disk or "disk_full" in shape.storm
         self.replicas = invariants.Replicas(self.violations)
         self.servers: dict[int, ClusterServer] = {}
         self.missed_at = dict.fromkeys(self.nodes, 0.0)  # see `History`
+        self.on_letters_format: Callable[[], None] = lambda: None  # is called whenever a replica begins to use it
         self._restarted: set[str] = set()  # the names of the hosts
         self.declared_down: set[int] = set()
         self._unstopped: set[int] = set()  # the nodes whose last run has not ended in order
@@ -207,7 +217,18 @@ class SimulatedHarness(nemesis.Cluster):
         self.servers[node] = server
         self.replicas.watch(host.name, server.broker.cluster.replica)
         member = server.broker.cluster
-        after(member, "restore", note_missed)
+
+        def note_format(log_format: int) -> None:
+            if log_format >= LETTERS_FORMAT:
+                self.on_letters_format()
+
+        def note_refill(*_: object) -> None:
+            note_missed()
+            if member.replica.letters.for_home(node):
+                self.has_refilled_with_letters = True
+
+        after(member.replica, "use_log_format", note_format)
+        after(member, "restore", note_refill)
         after(member, "on_down", lambda lost, *_: self.declared_down.add(lost))
         if not member.log.may_vote:  # with an empty folder, it takes no letters before its join
             after(member.replica, "apply", lambda *_: note_missed() if member.replayed == inf else None)
@@ -252,6 +273,21 @@ class SimulatedHarness(nemesis.Cluster):
 
         return await self.world.spawn(self.host_name(node), propose())
 
+    async def stay_away(self, fault: str, node: int) -> None:
+        """End a node by one of ABSENCES, and start it when no other node has the entries that it lacks."""
+
+        def has_dropped(other: int, index: int) -> bool:
+            driver = self.servers[other].broker.cluster.log.driver
+            return driver is not None and driver.node.log.first_index > index
+
+        await self.inject(fault, [node])
+        others = [other for other in self.nodes if other != node]
+        lacking = 1 + max(server.broker.cluster.replica.applied for server in self.servers.values())
+        lacking += consensus.SETTINGS.kept_entries  # so that the snapshot skips some dead letters
+        with suppress(Violated):  # blocked publishers add no entries
+            await wait_until("snapshots", lambda: all(has_dropped(other, lacking) for other in others), ABSENCE_S)
+        await self.repair(fault, [node])
+
     async def stall(self, kind: str, random: Random) -> bool:
         """Cause one of STALLS_S, and return whether all clients must outlast it.  A single disk is often the leader's."""
         nodes = list(self.nodes)
@@ -278,6 +314,12 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     harness = SimulatedHarness(world, shape)
     run = Run(harness, shape.plan, world.random("scenario"), world.note)
     run.history.missed_at = harness.missed_at
+    run.history.upgraded_at = inf
+
+    def note_upgrade() -> None:
+        run.history.upgraded_at = min(run.history.upgraded_at, world.loop.now)
+
+    harness.on_letters_format = note_upgrade
     clocks = WrongClocks(world, shape.clocks, lambda: [*map(harness.host_name, harness.nodes)])
     storm = nemesis.Storm(harness, run, world.random("storm"))
     fuzzers = [Fuzzer(run, world.random(f"fuzzer {each}"), harness.set_policy) for each in range(shape.fuzzers)]
@@ -322,6 +364,10 @@ async def judge_shape(world: World, shape: Shape) -> Report:
             await run_faults()
             if shape.fills_disk:
                 await storm.fill_disk(FULL_DISK_S)
+            if shape.absence != "none":
+                await run.until_stable()
+                run.note(f"fault: node {ARCHIVE.home} is {scenario.FAULTS[shape.absence]}, until it needs a snapshot")
+                await harness.stay_away(shape.absence, ARCHIVE.home)
             if shape.loses_disk:
                 await nemesis.Storm(harness, run, world.random("lost disk")).run_faults(["empty"], 1, shape.storm_s)
             if shape.stops != "none":
@@ -357,6 +403,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     meet_all(world, "fault", storm.met, nemesis.FAULTS)
     operations = {"set a policy": harness.has_set_a_policy, "empty a folder": "empty" in storm.met}
     meet_all(world, "operator", [name for name, has_happened in operations.items() if has_happened], [*operations])
+    world.meet("dead letters in a refill", harness.has_refilled_with_letters, (False, True))
     meet_all(world, "probed queue", sorted(run.prober.done), [*KINDS])
     report.violations = [*dict.fromkeys(harness.violations)][:3] + report.violations
     return report.verify()
