@@ -4,6 +4,7 @@ They were made by `python -P tests/released/clusters.py FOLDER [SERVER...]`, wit
 All nodes were killed in the end.  An archive has the folder `data`, and in that a folder for each node.
 redis-cluster.tar.xz has sentinels.  The Redis Cluster is in redis-resharded-cluster.tar.xz, from b0b47ef8 on.
 From 332a93bf on, rabbit-cluster.tar.xz has a message with the header BCC.
+rabbit-letters-cluster.tar.xz has dead letters that wait for a node.  It begins with the first release after 332a93bf.
 """
 
 import json
@@ -11,7 +12,7 @@ import re
 import shutil
 import sys
 import tempfile
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import httpx
@@ -190,6 +191,51 @@ def write_rabbit_4_2_cluster(folder):
     remove_secret_and_logs(folder)
 
 
+LETTERS = [b"taken", b"in the snapshot", b"in the log"]
+
+
+def write_rabbit_letters_cluster(folder):
+    """The classic queue "dead" of node 1 has the first of LETTERS.  The others wait for that node, which has stopped."""
+    taken, in_snapshot, in_log = LETTERS
+    to_dead = {"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+
+    def reject(cluster, body):
+        channel = guest_channel(cluster.ports["rabbit-2"])
+        channel.confirm_delivery()
+        channel.queue_declare("work", durable=True, arguments=to_dead)
+        channel.basic_publish("", "work", body)
+        channel.basic_reject(channel.basic_get("work")[0].delivery_tag, requeue=False)
+        channel.queue_declare("work", passive=True)  # its reply shows that the rejection is committed
+        return channel
+
+    with Cluster(folder, options=["--cluster-snapshot-after", "1000"]) as cluster:
+        guest_channel(cluster.ports["rabbit-1"]).queue_declare("dead", durable=True)
+        channel = reject(cluster, taken)
+        until(lambda: channel.queue_declare("dead", passive=True).method.message_count)
+        cluster.children["rabbit-1"].stop(TIMEOUT_S)
+        channel = reject(cluster, in_snapshot)
+        for node in "rabbit-2", "rabbit-3":
+            until(lambda node=node: is_in_snapshot(in_snapshot, folder / node, channel))
+
+    cluster = Cluster(folder)
+    running = "rabbit-2", "rabbit-3"
+    try:
+        cluster.start(*running)
+        cluster.children["rabbit-2"].wait_ready(lambda: rabbit_answers(cluster.ports["rabbit-2"]), TIMEOUT_S)
+        reject(cluster, in_log)
+    finally:
+        cluster.kill(*running)
+    remove_secret_and_logs(folder)
+
+
+def is_in_snapshot(body, folder, channel):
+    """Add an entry to the log, and return whether a snapshot in a node's folder has this body as a dead letter."""
+    channel.queue_declare("work", passive=True)
+    with suppress(FileNotFoundError):  # a later snapshot has replaced the file
+        snapshots = [file.read_bytes() for file in folder.glob("raft/snapshots/*")]
+        return bool(snapshots) and all(body in each and b"x-death" in each for each in snapshots)
+
+
 def remove_secret_and_logs(folder):
     shutil.rmtree(folder / "rabbit-cluster")
     for log in folder.glob("*.log"):
@@ -256,6 +302,7 @@ CLUSTERS = {
     "redis-resharded": write_resharded_cluster,
     "rabbit": write_rabbit_cluster,
     "rabbit-4.2": write_rabbit_4_2_cluster,
+    "rabbit-letters": write_rabbit_letters_cluster,
     "kafka": write_kafka_cluster,
 }
 

@@ -1,6 +1,7 @@
 """The folders of a minirabbit cluster in every format open whole.  Each has a snapshot, and a log that goes on after it.
 
 clusters.py says how they were written.  minirabbit_cluster_1.tar.xz is from 025d984f, shortly before the release 9f6d6358.
+minirabbit_cluster_8.tar.xz is the rabbit-letters-cluster.tar.xz of 17d255cc, which has introduced the log format 8.
 """
 
 import subprocess
@@ -8,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.released.clusters import BATCHED
+from tests.released.clusters import BATCHED, LETTERS
 from tests.released.sources import since
 from tests.released.stores import (
     IN_RABBIT,
@@ -51,6 +52,18 @@ def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
             assert {queue: [channel.basic_get(queue)[2] for _ in range(3)] for queue in BATCHED} == BATCHED
         if any(release in archive for release in since("0.17.0")):
             check_blind_copy(port)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "archive",
+    ["minirabbit_cluster_8.tar.xz", *(f"folders_{each}/rabbit-letters-cluster.tar.xz" for each in since("0.17.0")[1:])],
+)
+def test_the_dead_letters_that_waited_for_a_node_reach_it_once(archive, tmp_path):
+    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parent / archive], cwd=tmp_path, check=True)
+    with Cluster(tmp_path / "data") as cluster:
+        channel = guest_channel(cluster.ports["rabbit-1"])
+        assert list(iter(lambda: channel.basic_get("dead")[2], None)) == LETTERS
 
 
 @pytest.mark.slow

@@ -166,7 +166,7 @@ def test_the_log_of_0_9_0_keeps_all_messages_and_is_replayed_with_the_average_si
 
     start_all(cluster, new)
     for name in cluster.names:
-        wait_for_line(cluster.children[name], "none can go back to 0.16.0")
+        wait_for_line(cluster.children[name], "none can go back to 0.17.0")
     after = fill_beside_busy_worker(cluster, "after")
     assert [counts_at(cluster, name, [before, after]) for name in cluster.names] == [[7, 0]] * 3
     cluster.check()

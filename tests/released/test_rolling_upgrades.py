@@ -13,7 +13,7 @@ import pika
 import pytest
 
 from tests.contracts.releases.nodes import DEADLINE_S, start, until
-from tests.contracts.releases.rabbit import PERSISTENT, QUORUM, THREE, Mixed
+from tests.contracts.releases.rabbit import ONE, PERSISTENT, QUORUM, THREE, TWO, Mixed
 from tests.released.sources import COMMITS, LAST_RELEASE, Source, released
 from tooling.processes.child import ROOT, free_port
 from tooling.processes.kv import Ports, http, is_member, node_command, stats_at
@@ -22,6 +22,7 @@ from tooling.processes.rabbit import rabbit_answers
 pytestmark = pytest.mark.slow
 PAUSE_S = 0.02
 WRITES_PER_STEP = 20
+EXPIRES_TO_ALL = {"x-message-ttl": 1, "x-dead-letter-exchange": "amq.fanout"}
 
 
 @pytest.fixture
@@ -63,7 +64,7 @@ def writing(write, names):
                 writer.result()
 
 
-def test_minirabbit_keeps_every_confirmed_message_and_refuses_0_16_0(sources, tmp_path, tmp_path_factory):
+def test_minirabbit_keeps_every_confirmed_message_and_dead_letter_and_then_refuses_the_release(sources, tmp_path):
     old, new = sources
     cluster = Mixed(tmp_path)
     for name in cluster.names:
@@ -73,47 +74,56 @@ def test_minirabbit_keeps_every_confirmed_message_and_refuses_0_16_0(sources, tm
         with cluster.connected(name) as channel:
             channel.queue_declare("quorum", durable=True, arguments=QUORUM)
             channel.queue_declare(f"classic-{name}", durable=True)
+            channel.queue_declare("expiring", durable=True, arguments=QUORUM | EXPIRES_TO_ALL)
+            channel.queue_declare(f"dead-{name}", durable=True)
+            channel.queue_bind(f"dead-{name}", "amq.fanout")
 
     def publish(name, value):
         with suppress(
             pika.exceptions.AMQPError, pika.adapters.utils.connection_workflow.AMQPConnectorException, OSError
         ):
             with cluster.connected(name) as channel:
-                for queue in "quorum", f"classic-{name}":
+                for queue in "quorum", f"classic-{name}", "expiring":
                     channel.basic_publish("", queue, value, PERSISTENT, mandatory=True)
             return True
 
     with writing(publish, cluster.names) as (confirmed, wait_for_more):
         wait_for_more()
-        for name in cluster.names:
-            cluster.replace(name, new)
+        # A member can go back until the last one is upgraded.  In the end, ONE replays letters of both formats.
+        for name, source in (ONE, new), (TWO, new), (TWO, old), (TWO, new), (THREE, new), (ONE, new):
+            cluster.replace(name, source)
             wait_for_more()
-        cluster.replace(THREE, old)  # a member can go back
-        wait_for_more()
 
     def drain(queue):
         with cluster.connected(THREE) as channel:
-            return {body.decode() for body in iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None)}
+            return [body.decode() for body in iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None)]
 
-    in_quorum_queue = drain("quorum")
+    in_quorum_queue = set(drain("quorum"))
     for name, values in confirmed.items():
         assert set(values) - in_quorum_queue == set()
-        assert set(values) - drain(f"classic-{name}") == set()
+        assert set(values) - set(drain(f"classic-{name}")) == set()
 
-    older = released(COMMITS["0.16.0"], tmp_path_factory)
-    older.children = old.children  # so that the fixture kills them
-    check_refused(cluster, older)
+    # Each home has the dead letters of each publisher once, and in their order.
+    with cluster.connected(THREE) as channel:
+        channel.basic_publish("", "expiring", b"last", PERSISTENT)
+    for home in cluster.names:
+        letters = []
+        until(lambda letters=letters, home=home: letters.extend(drain(f"dead-{home}")) or "last" in letters)
+        for values in confirmed.values():
+            assert [letter for letter in letters if letter in values] == values
+
+    check_refused(cluster, old)
 
 
 def check_refused(cluster, old):
-    """Assert that 0.16.0 can use neither the folder of THREE, nor an empty one."""
+    """Assert that the last release can use neither the folder of THREE, nor an empty one."""
     cluster.children[THREE].stop(DEADLINE_S)
     cluster.launch(THREE, old)
     until(lambda: not cluster.children[THREE].running)
-    assert "a later version has written it, in format 6" in cluster.children[THREE].last_lines()
+    assert "a later version has written it, in format 7" in cluster.children[THREE].last_lines()
     (cluster.folder / THREE).rename(cluster.folder / "lost")
     cluster.launch(THREE, old)
-    until(lambda: "its links have version 6, and ours have version 2" in cluster.children[THREE].log.read_text())
+    until(lambda: "its links have version 7, and ours have version 5" in cluster.children[THREE].log.read_text())
     assert not rabbit_answers(cluster.ports[THREE])
 
 
