@@ -277,7 +277,7 @@ class SimulatedHarness(nemesis.Cluster):
         """End a node by one of ABSENCES, and start it when no other node has the entries that it lacks."""
 
         def has_dropped(other: int, index: int) -> bool:
-            driver = self.servers[other].broker.cluster.log.driver
+            driver = self.servers[other]._consensus.driver
             return driver is not None and driver.node.log.first_index > index
 
         await self.inject(fault, [node])

@@ -15,18 +15,18 @@ Source: a consumer of Kafka gets the same effect if it stores its offset in one 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from minirabbit.cluster.proxies import LOG, QueueProxy
+from minirabbit.cluster.proxies import QueueProxy
 from minirabbit.message import Message, address_of
 from minirabbit.queues.limits import DEAD_LETTER_WORK
 from minirabbit.queues.timers import TURN_WORK
-from minirabbit.wire.properties import properties_of
+from minirabbit.wire.properties import Properties, properties_of
 
 if TYPE_CHECKING:
-    from minirabbit.cluster.member import Member
     from minirabbit.queues.entry import Entry
-    from minirabbit.store.contract import Recovered
+    from minirabbit.store.contract import Recovered, Store
     from minirabbit.store.definitions import Definitions, Value
 
 CHECKPOINT = "checkpoint"
@@ -44,12 +44,26 @@ class LetterIntake:
     """Moves waiting letters into this node's classic queues, and tells the Raft log when they are durable.
 
     checkpoint  the position of the last letter that this folder has taken, or 0
+    is_member   returns whether this node has joined and does not stop.  Only then does it take letters
+    send        hands a letter to a classic queue of this node, behind the older letters that are in transit to it
+    report      proposes the command "letters_stored" with a position.  A pause may lose it
     """
 
-    def __init__(self, member: Member, definitions: Definitions) -> None:
-        self._member = member
-        self._store = member.broker.store
+    def __init__(
+        self,
+        store: Store,
+        definitions: Definitions,
+        *,
+        is_member: Callable[[], bool],
+        send: Callable[[QueueProxy, Message, Properties], None],
+        report: Callable[[int], None],
+    ) -> None:
+        self._store = store
         self._definitions = definitions
+        self._is_member = is_member
+        self._send = send
+        self._report = report
+        self._cluster_id = 0
         self.checkpoint = 0
         self._queue_number = 0  # of the checkpoint's queue in the message log; 0 while there is none
         self._message_numbers: list[int] = []  # what that queue holds.  Only a salvaged log may have several
@@ -64,27 +78,27 @@ class LetterIntake:
             [(message, _, _)] = self._store.read(self._message_numbers[-1:], queue_number)
             self.checkpoint = int.from_bytes(message.body)
 
-    def on_joined(self) -> None:
+    def on_joined(self, waiting: Iterable[Entry], cluster_id: int) -> None:
         """Begin with all letters that wait for this node.  Its replica is up to date now, and its queues are open."""
-        member = self._member
-        self._due = deque(member.replica.letters.for_home(member.id))
+        self._due = deque(waiting)
+        self._cluster_id = cluster_id
 
     def on_letter(self, entry: Entry) -> None:
         """Take note of a new letter for this node.  Before the join, it may be one of the past that the log replays."""
-        if self._member.has_joined:
+        if self._is_member():
             self._due.append(entry)
 
     @property
     def can_take(self) -> bool:
         """Whether letters are due, and this node may take them."""
-        return bool(self._due) and self._member.has_joined and not self._member.is_stopping
+        return bool(self._due) and self._is_member()
 
     def end_turn(self) -> None:
         """Take the letters that are due, and report those that have become durable.  Call this before the batch ends."""
         if self.can_take:
             self._take()
         if self._undurable:
-            self._report()
+            self._report_durable()
 
     def _take(self) -> None:
         """Hand one turn's share of the letters to their queues.  A queue that is full drops them, as on a single node."""
@@ -106,16 +120,14 @@ class LetterIntake:
         """Publish a copy of a waiting letter, because the message log will set its `number`."""
         letter = Message(waiting.address, waiting.header, waiting.body, persistent=True)
         letter.dead_letter = True  # so the target accepts it even if the disk is full
-        # The letter must not overtake older ones that are in transit, such as those from before an upgrade of the log.
-        self._member.transit.send(target, letter, properties_of(letter.header))
+        self._send(target, letter, properties_of(letter.header))
 
     def _write_checkpoint(self, position: int) -> None:
         """Replace the stored checkpoint, in the present batch of the message log."""
         store = self._store
         if not self._queue_number:
             self._queue_number = store.new_queue()
-            cluster = self._member.replica.cluster_id
-            record: Value = {"number": self._queue_number, CHECKPOINT: True, "cluster": cluster}
+            record: Value = {"number": self._queue_number, CHECKPOINT: True, "cluster": self._cluster_id}
             self._definitions.put("queue", ("", CHECKPOINT), record)
         for number in self._message_numbers:
             store.settle(number, self._queue_number)
@@ -124,10 +136,10 @@ class LetterIntake:
         self._message_numbers = [message.number]
         self.checkpoint = position
 
-    def _report(self) -> None:
+    def _report_durable(self) -> None:
         """Tell the Raft log up to which position the letters are durable here, if that has changed."""
         position = 0
         while self._undurable and self._undurable[0].batch <= self._store.durable_batch:
             position = self._undurable.popleft().position
         if position:
-            self._member.forwarder.outboxes[LOG].tell("letters_stored", position)
+            self._report(position)

@@ -109,7 +109,7 @@ def test_a_dead_letter_that_the_survivor_has_taken_but_not_reported_arrives_once
     async def scenario(nodes):
         await nodes.declare("dead", "classic here")
         await nodes.declare("q", **dead_letters_to("dead"))
-        nodes.member("n2").intake._report = lambda: None
+        nodes.member("n2").intake._report = lambda position: None
         await publish(nodes, "q", b"x", expiration="1")
         await asyncio.sleep(1)
         await rescued(nodes)

@@ -285,7 +285,7 @@ def test_a_home_that_crashes_before_its_report_has_each_letter_once(crash, delay
     async def scenario(nodes):
         await with_ten_messages(nodes)
         home = nodes.member("n3")
-        home.intake._report = lambda: None
+        home.intake._report = lambda position: None
         await reject_all(nodes)
         await asyncio.sleep(delay_s)
         assert (home.intake.checkpoint, len(home.replica.letters.for_home(3))) == (10, 10)
