@@ -1,4 +1,4 @@
-"""The steps of docs/backups.md work, for each server that stores data and for the folder of `mini up`."""
+"""The manual's steps of backup and restore work, for each server that stores data and for the folder of `mini up`."""
 
 import re
 import shutil
@@ -6,13 +6,18 @@ import subprocess
 
 import httpx
 import pytest
+import redis
 from confluent_kafka import Producer
 
 from mini_infra import PARTS
 from tests.contracts.each_server import ROWS, cases_of
 from tests.released.stores import STORES, TIMEOUT_S, lab_in, ports_of
+from tests.waiting import until
+from tooling.processes.peer import running
+from tooling.processes.redis import mini_redis_command, redis_answers, tool
 
-STEPS = dict(re.findall(r"<!-- step: (.*) -->\n```\n([^`]*)```", (PARTS / "docs/backups.md").read_text()))
+PAGES = (PARTS / "docs/backups.md").read_text() + (PARTS / "docs/miniredis.md").read_text()
+STEPS = dict(re.findall(r"<!-- step: (.*) -->\n```\n([^`]*)```", PAGES))
 
 
 def do(step, folder):
@@ -42,6 +47,30 @@ def test_a_backup_is_restored_and_a_copy_runs_beside_its_original(name):
         for each in (server, copy):
             each.restart()
             assert read(*ports_of(each)) == content
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("restore", "flags"),
+    [("restore Redis", ""), ("restore Redis", "--appendonly yes"), ("restore Redis under a supervisor", "")],
+)
+def test_a_snapshot_of_a_running_redis_is_restored(restore, flags):
+    def command(port, folder):
+        options = f"--port {port} --dir {folder} --repl-diskless-sync-delay 0 {flags}"
+        return mini_redis_command(*options.split())
+
+    def do_with_redis_cli(step):
+        script = STEPS[step].replace("redis-cli", f"{tool('redis-cli')} -p {server.port}")
+        subprocess.run(["sh", "-ec", script], cwd=server.directory, check=True)
+
+    with running("redis", command, redis_answers) as server, redis.Redis(port=server.port) as client:
+        client.set("k", "backed up")
+        do_with_redis_cli("back up Redis")
+        client.set("k", "bad")
+        do_with_redis_cli(restore)
+        until(lambda: not server.child.running)
+        server.restart()
+        assert client.get("k") == b"backed up"
 
 
 @pytest.mark.slow
