@@ -200,6 +200,7 @@ def test_every_mark_is_known():
     marks = {fence["mark"] for page in PAGES for fence in FENCE.finditer(page.read_text())}
     marks = {mark for mark in marks if not re.match("(not run|from|file|edit|quote|bug|exercise): ", str(mark))}
     steps = {"step: back up", "step: restore", "step: copy"}
+    steps |= {"step: back up Redis", "step: restore Redis", "step: restore Redis under a supervisor"}
     beside_real_servers = {"run: beside kafka", "run: beside rabbit"}
     on_hosts = {"run: on each host", "run: once on each host", "run: once on one host"}
     on_this_machine = {"run", "prints", "run: up", "run: own lab", "run: guide"}

@@ -101,6 +101,24 @@ def test_a_missing_file_is_an_error(disk, ask):
         getattr(disk, ask)("nowhere")
 
 
+def test_a_stamp_changes_with_its_file_and_not_otherwise(disk):
+    stamps = [disk.stamp("f")]
+    file = disk.open("f", "w")
+    stamps.append(disk.stamp("f"))
+    file.append(b"old")
+    stamps.append(disk.stamp("f"))
+    assert (disk.read("f"), disk.stamp("f")) == (b"old", stamps[-1])
+    disk.open("g", "w").append(b"new")
+    disk.rename("g", "f")
+    assert len({*stamps, disk.stamp("f")}) == 4
+
+
+def test_a_folder_cannot_be_read_as_a_file_and_the_error_names_it(disk):
+    disk.mkdir("dump.rdb")
+    with pytest.raises(IsADirectoryError, match=r"dump\.rdb"):
+        disk.open("dump.rdb").pread(1, 0)
+
+
 def test_a_lock_has_one_holder(disk):
     first = disk.lock("lock")
     with pytest.raises(BlockingIOError):
