@@ -6,6 +6,10 @@
 
 So a snapshot that is truncated, corrupt or too new leaves the data as it was.  The price is memory for both copies during
 step 2.  Redis works like this with `repl-diskless-load swapdb`.  By default it removes its data before it loads.
+
+The old data may be the last copy, if the master has lost its disk or another server has its address.  A replica cannot
+tell that from a restore or a migration, so it must not wait for an operator.  It saves the old data before step 3
+(persistence/replaced.py).
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from miniredis.persistence import rdb
 from miniredis.persistence.contract import ReplicaStorage
 from miniredis.persistence.rdb_format import VERSION_FIELD_EXPIRY, VERSION_NEWEST
 from miniredis.persistence.rdb_reader import RdbReader
+from miniredis.persistence.replaced import save_replaced
 from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
 from miniredis.replication.origin import Origin
 from miniredis.scripting.functions import Functions
@@ -81,6 +86,9 @@ class FullResync:
         engine = self.engine
         if self.files.keeps_data:
             self._file.fsync_now()
+        is_cache = not self.files.log.is_on and not engine.settings.save
+        if not is_cache and self._may_replace_last_copy():
+            save_replaced(engine, self.files.disk, reserved_bytes=self.received)  # the next save needs that room
         self.files.start_over_from(self._path)
 
         for database, loaded in zip(engine.databases, self._databases, strict=True):
@@ -101,8 +109,27 @@ class FullResync:
             text = "The replica on port %d throws its old data away (keys: %d).  Writes that %s lacks are lost"
             logger.warning(text, port, old_keys, master, extra={"event": "data-discarded"})
 
+    def _may_replace_last_copy(self) -> bool:
+        """Return whether this replica has keys that the master may have lost, or may never have had."""
+        old_databases = self.engine.databases
+        if not any(old_databases):
+            return False
+
+        # A master with the same origin has kept its files.  So it has deleted the keys that it lacks, however many.
+        old_origin = self.engine.replication.origin
+        if old_origin.id or self.origin.id:
+            return old_origin.id != self.origin.id
+
+        # Without origins, as in a cluster, the only sign of a loss is that most keys are missing.
+        return _count_persistent_keys(self._databases) < _count_persistent_keys(old_databases) / 2
+
     def discard(self) -> None:
         """Remove the temporary file, and free the databases that are not in use."""
         self._file.close()
         remove_temporary(self.files.disk, self._path)
         self.engine.lazy_free.flush(self._databases)
+
+
+def _count_persistent_keys(databases: list[Database]) -> int:
+    """Return how many keys have no time to live.  Other keys may be missing only because they have expired."""
+    return sum(len(database) - database.expiring.count for database in databases)

@@ -35,7 +35,7 @@ class Files(NoPersistence):
     def __init__(self):
         super().__init__(0)
         self.disk = SimulatedDisk(Random(1))
-        self.log = SimpleNamespace(durable_offset=0, is_open=True, incomplete=False)
+        self.log = SimpleNamespace(durable_offset=0, is_on=True, is_open=True, incomplete=False)
         self.keeps_data, self.can_fork, self.loads_in_slices = True, True, False
         self.begun = []  # the parts of each snapshot that a child was started for
         self.adopted = []  # the durable bytes of each snapshot that has become this server's own

@@ -11,7 +11,8 @@ from tests.miniredis.replication.cluster import simulated
 from tests.waiting import eventually
 
 LOG = "appendonly yes"
-SNAPSHOTS = "save 3600 1"
+SNAPSHOTS = "save 3600 1\nappendonly no"
+CACHE = "appendonly no"
 
 
 async def pair_with_a_key(cluster, *lines):
