@@ -9,23 +9,17 @@ cannot push out the real data.  Both are ordinary snapshots.  No start loads the
 replication/full_resync.py decides which resyncs need this.  Redis keeps nothing of the data that a full resync replaces.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import re
 from collections.abc import Iterable
 from contextlib import closing, suppress
 from posixpath import dirname, join
-from typing import TYPE_CHECKING
 
 from durable.disk import Disk, DiskError
-from miniredis.persistence import rdb
+from miniredis.environment import Environment
 from miniredis.persistence.temporary_files import remove_temporary, temporary_name, write_all
 from miniredis.process.data_folder import DataFolder
-
-if TYPE_CHECKING:
-    from miniredis.engine import Engine
 
 logger = logging.getLogger("miniredis")
 
@@ -33,21 +27,22 @@ UNFINISHED = "temp-replaced-{}.rdb"  # with the id of the process
 ANY_UNFINISHED = re.compile(r"temp-replaced-\d+\.rdb")
 
 
-def save_replaced(engine: Engine, disk: Disk, reserved_bytes: int) -> None:
-    """Save all data of `engine` as `<dbfilename>.replaced`, and leave `reserved_bytes` of the disk free.
+def save_replaced(
+    engine: Environment, disk: Disk, data_folder: DataFolder, snapshot: Iterable[bytes], reserved_bytes: int
+) -> None:
+    """Save the chunks of `snapshot` as `<dbfilename>.replaced`, and leave `reserved_bytes` of the disk free.
 
     All clients wait, as for SAVE.  A failure is only logged, because a replica with a small disk must still follow.
     """
     settings = engine.settings
-    folder = engine.data_folder.refresh_name()
+    folder = data_folder.refresh_name()
     path = join(folder, f"{settings.dbfilename}.replaced")
     name = temporary_name(engine, UNFINISHED)
     temporary = join(folder, name)
-    engine.data_folder.claim(name)  # otherwise another server that starts in this folder would delete the file
+    data_folder.claim(name)  # otherwise another server that starts in this folder would delete the file
 
     try:
-        chunks = rdb.snapshot(engine, version=settings.rdb_version)
-        _write_while_there_is_room(disk, temporary, chunks, reserved_bytes)
+        _write_while_there_is_room(disk, temporary, snapshot, reserved_bytes)
         _keep_if_largest(disk, path)
         disk.rename(temporary, path)
         disk.fsync_dir(folder)

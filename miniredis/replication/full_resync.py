@@ -61,6 +61,11 @@ class FullResync:
         """Whether the snapshot that is being loaded has a version that only Redis 8 writes."""
         return self._reader is not None and VERSION_FIELD_EXPIRY < self._reader.version <= VERSION_NEWEST
 
+    @property
+    def has_keys(self) -> bool:
+        """Whether the loaded snapshot has any key."""
+        return any(self._databases)
+
     def append(self, data: bytes) -> None:
         """Write the next bytes of the snapshot to the file."""
         before = self.received
@@ -88,7 +93,9 @@ class FullResync:
             self._file.fsync_now()
         is_cache = not self.files.log.is_on and not engine.settings.save
         if not is_cache and self._may_replace_last_copy():
-            save_replaced(engine, self.files.disk, reserved_bytes=self.received)  # the next save needs that room
+            old_data = rdb.snapshot(engine, version=engine.settings.rdb_version)
+            # The next save of the new data needs as much room as the received snapshot has taken.
+            save_replaced(engine, self.files.disk, engine.data_folder, old_data, reserved_bytes=self.received)
         self.files.start_over_from(self._path)
 
         for database, loaded in zip(engine.databases, self._databases, strict=True):

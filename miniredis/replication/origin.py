@@ -6,6 +6,9 @@ later starts and to the replicas.  So it stays the same through restarts and fai
 A replica with keys refuses a full resync if its master *began empty*, and has another origin than the replica.
 It keeps its data until it is promoted, or until a new REPLICAOF tells it to copy.  Sentinels promote it by themselves.
 
+A replica that has restarted too cannot tell a lost disk from a reset on purpose.  So it refuses only a snapshot without
+keys, and only for about a minute.  Then it saves its data (full_resync.py), and copies the master.
+
 Another origin alone proves no loss: an operator may have restored a backup, or may have let the master copy another server.
 And an empty snapshot proves nothing either: FLUSHALL causes one too, and a single write would hide the loss.
 

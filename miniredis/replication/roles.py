@@ -28,7 +28,7 @@ from miniredis.replication.history import History
 from miniredis.replication.liveness import Liveness
 from miniredis.replication.master import Master
 from miniredis.replication.origin import Origin
-from miniredis.replication.replica import CONNECTED, Replica
+from miniredis.replication.replica import CONNECTED, DataSource, Replica
 from miniredis.replication.snapshot_schedule import SnapshotSchedule
 
 if TYPE_CHECKING:
@@ -171,6 +171,9 @@ class Replication:
     def take_origin(self, origin_id: str, *, found_data: bool) -> None:
         """Take the origin of the data that the start has loaded.  A master that misses its files draws a new one."""
         settings = self.settings
+        if self.replica is not None and origin_id:  # without an origin, nothing shows that the master has other data
+            self.replica.data_source = DataSource.OWN_FILES
+
         keeps_data = settings.appendonly or bool(settings.save)
         if not keeps_data or not self.is_master or settings.cluster_enabled:
             self.origin = Origin(origin_id)

@@ -1,13 +1,14 @@
 """Which data the servers of a group hold, so that a sentinel never lets a server overwrite data that it lacks.
 
     a master has restarted empty           its replicas refuse it.  It counts as down, and one of them is promoted
+    its replicas have restarted too        the same, but only while the master has no keys
     a replica has restarted empty          it is not promoted until it has copied a master
     another deployment reuses an address   that server counts as down: it is neither promoted nor told to follow
 
 The *origin* tells one deployment's data from another's (replication/origin.py).  A server without an origin, such as a
 redis-server, is never taken for one of another deployment.
 
-Redis's sentinel looks only at roles and offsets, and loses the data in all three cases.
+Redis's sentinel looks only at roles and offsets, and loses the data in all these cases.
 """
 
 from miniredis.sentinel.group import MASTER, Group, Instance
@@ -16,14 +17,27 @@ from miniredis.sentinel.link import NEVER
 
 def has_data_that_master_lost(group: Group, replica: Instance) -> bool:
     """Return whether `replica` keeps data that the present master has lost."""
-    return replica.refused_origin != "" and replica.refused_origin == group.master.origin
+    master = group.master
+    if replica.refused_origin == "" or replica.refused_origin != master.origin:
+        return False
+    if replica.has_followed:
+        return True
+
+    # The replica has its data only from its files, which may be of any age, and of any group.
+    was_in_group = replica.discovered_at < master.started_at
+    return was_in_group and not master.has_keys  # otherwise a promotion would lose the newer data
 
 
 def data_age_ms(group: Group, replica: Instance, now: int) -> int:
     """Return for how long the master may have taken writes that `replica` lacks.  Its promotion would lose them."""
-    if has_data_that_master_lost(group, replica):  # what the master took before its restart is lost anyway
-        return min(replica.link_down_ms, now - group.master.started_at)
-    return replica.link_down_ms
+    if not has_data_that_master_lost(group, replica):
+        return replica.link_down_ms
+
+    # What the master took before its restart is lost anyway.
+    master_uptime_ms = now - group.master.started_at
+    if not replica.has_followed:  # it has restarted, so it does not know since when its link is down
+        return master_uptime_ms
+    return min(replica.link_down_ms, master_uptime_ms)
 
 
 def has_restarted_empty(group: Group, replica: Instance) -> bool:

@@ -91,6 +91,7 @@ class Instance:
         self.began_empty = False  # whether it has drawn that origin at its start
         self.refused_origin = ""  # that of a master which has restarted empty
         self.member_origin: str | None = None  # the origin when the server at this address last belonged to the group
+        self.discovered_at = NEVER  # when the master's INFO first named it; NEVER if the sentinel's file did
         self.replaced_at = NEVER  # when a failover replaced it as the master, until it follows the new one
 
         # REPLICAOF

@@ -244,8 +244,10 @@ def _add_replicas(sentinel: Sentinel, group: Group, info: str) -> None:
             # Backdate the last INFO, so that the next one is due in LOOK_AGAIN_MS.
             group.master.info_at = sentinel.now - sentinel.periods.info_period + LOOK_AGAIN_MS
         elif not _is_known(sentinel, group, address):
-            group.replicas[address] = Instance(REPLICA, address, sentinel.now)
-            sentinel.publish_event("+slave", group, group.replicas[address])
+            replica = Instance(REPLICA, address, sentinel.now)
+            replica.discovered_at = sentinel.now
+            group.replicas[address] = replica
+            sentinel.publish_event("+slave", group, replica)
             sentinel.save()
 
 

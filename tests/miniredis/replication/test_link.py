@@ -483,7 +483,7 @@ def test_a_broken_link_leaves_nothing_behind_but_its_times_and_its_reason(receiv
         harness.replica.lose("reset")
         left = vars(harness.replica)
         changed = {name for name in new if left[name] != new[name] and not name.endswith("_s")}
-        assert changed == {"_failure", "_has_followed"}
+        assert changed == {"_failure", "data_source"}
         assert (session.closing, harness.files.disk.listdir(".")) == ("the link to the master has ended", [])
         assert harness.shake_hands()[-1] == f"PSYNC {A} 101"
     harness.replica.receive(b"+CONTINUE\r\n")

@@ -80,6 +80,84 @@ async def test_a_replica_keeps_its_keys_if_the_empty_master_restarts_again_befor
     assert int(await master.info("data_began_empty")) == 0  # sentinels would demote a stranger that says 1
 
 
+async def restart_both_and_empty_the_master(master, replica):
+    await replica("SAVE")
+    replica.world.kill(replica.name)
+    await restart_empty(master)
+    await replica.start()
+
+
+@pytest.mark.parametrize("keeping", [LOG, SNAPSHOTS])
+@simulated
+async def test_a_restarted_replica_refuses_an_empty_master_four_times_and_then_saves_its_data(cluster, keeping):
+    master, replica = await pair_with_a_key(cluster, keeping)
+    await restart_both_and_empty_the_master(master, replica)
+    await asyncio.sleep(35)
+    assert await replica("KEYS *") == [b"k"]
+    assert await replica.info("master_link_refused_origin") == await master.info("data_origin")
+
+    await replica.catches_up_with(master)
+    assert await master.copies() == (5, 0)
+    assert replica.disk.exists("dump.rdb.replaced")
+
+
+@simulated
+async def test_a_restarted_replica_does_not_serve_deleted_keys_if_the_reset_master_has_new_ones(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    cluster.world.kill(replica.name)
+    await restart_empty(master)
+    await master("SET new 1")
+    await replica.start()
+    assert await master("SET newer 2", "WAIT 1 5000") == 1
+    assert await replica("GET k") is None
+    assert await master.copies() == (1, 0)
+
+
+@simulated
+async def test_a_restarted_replica_ends_its_refusal_when_the_master_has_a_key(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    await restart_both_and_empty_the_master(master, replica)
+    await refusal_by(replica)
+    await master("SET new 1")
+    await replica.catches_up_with(master)
+    assert await master.copies() == (2, 0)
+
+
+@simulated
+async def test_replicaof_ends_the_refusal_of_a_restarted_replica(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    await restart_both_and_empty_the_master(master, replica)
+    await refusal_by(replica)
+    await replica(f"REPLICAOF a {PORT}")
+    await replica.catches_up_with(master)
+    assert await master.copies() == (2, 0)
+
+
+@simulated
+async def test_a_restarted_replica_that_has_been_linked_again_refuses_without_end(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG)
+    await restart(replica)
+    await replica.catches_up_with(master)
+    await restart_empty(master)
+    await asyncio.sleep(70)
+    assert await replica("KEYS *") == [b"k"]
+
+
+@pytest.mark.parametrize(("has_origin", "resyncs"), [(True, 5), (False, 1)])
+@simulated
+async def test_a_used_folder_that_starts_as_the_replica_of_a_new_master_follows_by_itself(cluster, has_origin, resyncs):
+    used = await cluster.node("a", SNAPSHOTS)
+    if not has_origin:
+        used.replication.origin = Origin()
+    await used("SET k v", "SAVE")
+    replica = await cluster.node("c", SNAPSHOTS, f"replicaof b {PORT}")
+    cluster.world.kill(replica.name)
+    master = await cluster.node("b", LOG)
+    await restart(replica, files_of(used))
+    await eventually(lambda: replica.is_linked, deadline_s=60, poll_s=0.1)
+    assert await master.copies() == (resyncs, 0)
+
+
 @simulated
 async def test_a_master_that_restarts_after_a_missed_flushall_is_copied(cluster):
     master, replica = await pair_with_a_key(cluster, LOG)

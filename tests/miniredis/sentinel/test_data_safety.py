@@ -3,7 +3,7 @@
 import pytest
 
 from miniredis.sentinel.selection import best_replica
-from tests.miniredis.sentinel.harness import ANN, ONE, THREE, TWO, Harness, about, told
+from tests.miniredis.sentinel.harness import ANN, FOUR, ONE, THREE, TWO, Harness, about, told
 
 OURS, EMPTY, OTHER = "1" * 40, "2" * 40, "3" * 40  # origins
 KEYS = {"db0": "keys=1,expires=0,avg_ttl=0"}
@@ -105,6 +105,40 @@ def test_a_failover_is_finished_whose_leader_has_only_promoted_the_refusing_repl
     harness.peers[ANN].says_down = 1
     harness.run(20_000)
     assert (master_of(harness), harness.peers[TWO].times(f"SLAVEOF {ONE}")) == (TWO, [])
+
+
+# An empty master, and a replica that has restarted too
+
+
+def restart_both(harness, replica, uptime_s=1, master_has_keys=False):
+    restart(harness.peers[ONE], data_origin=EMPTY, uptime_in_seconds=uptime_s, **(KEYS if master_has_keys else {}))
+    refusal = {"master_link_refused_origin": EMPTY, "master_link_down_since_seconds": -1}
+    restart(harness.peers[replica], ONE, data_origin=OURS, **refusal, **KEYS)
+
+
+@pytest.mark.parametrize(
+    ("uptime_s", "master_has_keys", "master"),
+    [(1, False, TWO), (1, True, ONE), (86_400, False, ONE)],
+    ids=["just started", "written to", "a day old"],
+)
+def test_a_restarted_replica_replaces_only_a_master_that_is_new_and_has_no_keys(uptime_s, master_has_keys, master):
+    harness = group_with_keys()
+    restart_both(harness, TWO, uptime_s, master_has_keys)
+    harness.run(20_000)
+    assert master_of(harness) == master
+
+
+@pytest.mark.parametrize(("joins_first", "master"), [(True, FOUR), (False, ONE)])
+def test_a_restarted_replica_is_promoted_only_if_it_was_in_the_group_before_the_masters_start(joins_first, master):
+    harness = group_with_keys()
+    listed = {"slave0": f"ip={FOUR},port=6379,state=online"}
+    if joins_first:
+        harness.peers[ONE].info |= listed
+        harness.run(20_000)
+    restart_both(harness, FOUR)
+    harness.peers[ONE].info |= listed
+    harness.run(9000)  # this master's uptime stands still, so the next INFO would move its start
+    assert (harness.instance(FOUR).origin, master_of(harness)) == (OURS, master)
 
 
 # An empty replica
