@@ -141,6 +141,8 @@ class Writer:
         self.answered = answered
         self.waitaof = waitaof
         self.writes: list[Write] = []
+        self.may_write = asyncio.Event()  # an episode clears it to pause this writer
+        self.may_write.set()
 
     async def run(self, think_s: float) -> None:
         """Write until the task is cancelled."""
@@ -160,6 +162,7 @@ class Writer:
             async with asyncio.timeout(TIMEOUT_S):
                 await client.call("SELECT", list_of(self.number)[0])
             while True:
+                await self.may_write.wait()
                 await self._write(client, server)
                 await asyncio.sleep(self.random.uniform(0, 2 * think_s))
                 if not self.loyal and await self._ask_for_master() != server:

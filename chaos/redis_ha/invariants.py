@@ -67,6 +67,15 @@ def _list_after_power_loss(server: Server, writer: int) -> list[bytes]:
     return list(engine.databases[database].values.get(key, ()))
 
 
+def replaced_lists(server: Server, writers: int) -> list[list[int]]:
+    """Return the list of each writer in the file `dump.rdb.replaced` of a server.  Without that file, they are empty."""
+    engine = Engine(OPTIONS.load(), server.engine.clock, Random(0), server.engine.call_later)
+    restore = Restore(engine, server.persistence.disk, engine.persistence.state)
+    list(restore.from_snapshot("dump.rdb.replaced"))
+    places = map(list_of, range(writers))
+    return [list(map(int, engine.databases[database].values.get(key, ()))) for database, key in places]
+
+
 class Servers:
     """Watches all servers.  If `durable`, they run with `appendfsync always`."""
 

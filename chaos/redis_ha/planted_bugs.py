@@ -81,6 +81,12 @@ BUGS = [
     Bug("empty-master-is-copied", "A replica copies a master that has restarted without its data, as in Redis.",
         Change(Replica._full_resync, "self._master_has_lost_data(resync.origin)", "False"),
         verdict="lost in an empty restart", needs=_in_episode("the master restarts empty", 2), seed=1),
+    Bug("restart-ends-refusal", "A replica that has restarted too copies an empty master at once.",
+        Change(Replica._may_refuse, "return not resync.has_keys and", "return False and"),
+        verdict="lost in a restart of all nodes", needs=_in_episode("all nodes restart, the master empty", 2), seed=1),
+    Bug("replaced-data-not-saved", "A full resync destroys the last copy of the old data, as in Redis.",
+        Change(FullResync.replace_data, "self._may_replace_last_copy()", "False"),
+        verdict="has destroyed its copy", needs=_in_episode("old replicas return to a reset master", 2), seed=1),
     # A disk that stalls
     Bug("ping-waits-for-fsync", "A health check waits for the fsync like every reply, so a stall silences the master.",
         Change(is_health_check, "return True", "return False"),

@@ -1,19 +1,21 @@
 """Ordinary events in a stable cluster, in the simulator.  A run may open with one of EPISODES, while the clients write.
 
 An outage may lose the last writes of the master.  A graceful shutdown may lose nothing at all.
-A master that restarts empty must not take away what its replicas have.
+A master that restarts empty must not take away what its replicas have, even if they restart too.
 A disk that stalls is no failure, so it must cause no failover.
 """
 
 import asyncio
 import signal
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 from unittest.mock import patch
 
 from chaos.frame import Violated, wait_until
 from chaos.redis_ha.checker import lost_of
 from chaos.redis_ha.clients import NAME, TIMEOUT_S, Write
+from chaos.redis_ha.invariants import replaced_lists
 from chaos.redis_ha.scenario import Run
 from chaos.slow_disks import STALL_S, stall_disks
 from miniredis.sentinel.group import Group
@@ -141,6 +143,55 @@ class Episodes:
         # Until the replicas notice, the cluster looks stable.
         await self._until("the end of the replicas' links", lambda: all(session.closing for session in sessions))
         await self._check_kept(owed, f"an empty restart of {master}")
+
+    async def restart_all_with_empty_master(self) -> None:
+        """All nodes restart, and the master has lost its files.  No client writes until the nodes agree."""
+        master, _, owed = await self._stop_all_and_empty_master()
+        for node in self.cluster.servers + self.cluster.sentinels:
+            self.world.start(node)
+        await self._check_kept(owed, f"a restart of all nodes, in which {master} was empty")
+        self._resume_writers()
+
+    async def return_replicas_to_reset_master(self) -> None:
+        """The master is reset while all nodes are down, and takes writes.  Then the replicas return with old data."""
+        master, others, old_writes = await self._stop_all_and_empty_master()
+        for node in (master, *self.cluster.sentinels):
+            self.world.start(node)
+        self._resume_writers()
+        await self._until("writes on the reset master", lambda: len(self._acknowledged()) >= len(old_writes) + 5)
+        for name in others:
+            self.world.start(name)
+
+        await self.run.until_stable()
+        new_writes = [write for write in self._acknowledged() if write not in old_writes]
+        await self._check_kept(new_writes, f"the return of old replicas to {master}")
+        for name in others:
+            # A replica of a replica may be linked already, and yet still have the old data.
+            await self._until(f"the full resync of {name}", partial(self._has_origin_of, master, name))
+            if lost := lost_of(old_writes, replaced_lists(self.servers[name], len(self.run.writers))):
+                raise Violated(f"{name} has destroyed its copy of {lost[0]}, and of {len(lost) - 1} more")
+
+    def _has_origin_of(self, master: str, name: str) -> bool:
+        return self.servers[name].engine.replication.origin.id == self.servers[master].engine.replication.origin.id
+
+    async def _stop_all_and_empty_master(self) -> tuple[str, list[str], list[Write]]:
+        """Pause the writers, stop all nodes, and delete the master's files.
+
+        Return the master, the other servers, and the acknowledged writes, which all those servers have.
+        """
+        master, _ = await self.run.until_stable()
+        for writer in self.run.writers:
+            writer.may_write.clear()
+        await asyncio.sleep(2 * TIMEOUT_S)  # the replicas get the last writes
+        others = [name for name in self.cluster.servers if name != master]
+        await self._stop(self.cluster.sentinels)  # first, or they might replace the master
+        await self._stop(self.cluster.servers)
+        self._delete_data(master)
+        return master, others, self._acknowledged()
+
+    def _resume_writers(self) -> None:
+        for writer in self.run.writers:
+            writer.may_write.set()
 
     def _delete_data(self, name: str) -> None:
         """Leave a stopped server only its settings."""
@@ -271,6 +322,8 @@ EPISODES: dict[str, Callable[[Episodes], Awaitable[None]]] = {
     "the master dies while a replica loads": Episodes.kill_master_during_load,
     "a replica restarts during a failover": Episodes.restart_replica_during_failover,
     "the master restarts empty": Episodes.restart_master_empty,
+    "all nodes restart, the master empty": Episodes.restart_all_with_empty_master,
+    "old replicas return to a reset master": Episodes.return_replicas_to_reset_master,
     "the master's disk stalls": Episodes.stall_master,
     "all disks stall": Episodes.stall_all,
 }
@@ -283,5 +336,7 @@ def is_possible(episode: str, replicas: int, keeps_files: bool) -> bool:
         "the master dies while a replica loads": replicas >= 1,
         "a replica restarts during a failover": replicas >= 2,
         "the master restarts empty": keeps_files and replicas >= 1,
+        "all nodes restart, the master empty": keeps_files and replicas >= 1,
+        "old replicas return to a reset master": keeps_files and replicas >= 1,
     }
     return needs.get(episode, keeps_files or replicas >= 1)
