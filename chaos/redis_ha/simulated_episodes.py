@@ -199,6 +199,7 @@ class Episodes:
         for path, content in sorted(disk.image(lambda change: True).items(), reverse=True):
             if path not in ("", ".", "redis.conf"):
                 (disk.rmdir if content is None else disk.unlink)(path)
+        disk.fsync_dir(".")  # otherwise a later power failure could bring the old snapshot back
         self.on_data_deleted(name)
 
     async def restart_replica_during_failover(self) -> None:
