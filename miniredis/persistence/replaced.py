@@ -83,7 +83,7 @@ def _keep_if_largest(disk: Disk, path: str) -> None:
 
 def delete_unfinished_replaced(disk: Disk, data_folder: DataFolder) -> None:
     """Delete what a crash has left of `save_replaced`.  That resync has replaced nothing, so the data is still there."""
-    with suppress(OSError):  # the loading reports a folder that cannot be read
+    with suppress(OSError):  # a server can work in a folder that it may not list
         for name in disk.listdir(data_folder.path):
             if ANY_UNFINISHED.fullmatch(name) and not data_folder.is_claimed_by_another(name):
                 remove_temporary(disk, join(data_folder.path, name))

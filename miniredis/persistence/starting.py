@@ -9,6 +9,7 @@ from posixpath import join
 
 from miniredis.persistence import superseded
 from miniredis.persistence.pairing import Pairing
+from miniredis.persistence.replaced import delete_unfinished_replaced
 from miniredis.persistence.restore import UNREADABLE, Restore
 from miniredis.persistence.slices import Slices
 from miniredis.process.data_folder import TAKEN
@@ -75,7 +76,8 @@ def _load_snapshot(pairing: Pairing, restore: Restore) -> Iterator[None]:
 
 
 def _clean_up(pairing: Pairing) -> None:
-    """Delete or report the files that a crash has left in the log's folder."""
+    """Delete or report the files that a crash has left."""
+    delete_unfinished_replaced(pairing.disk, pairing.engine.data_folder)
     folder = pairing.folder
     if pairing.names.is_in_use(folder):
         return
