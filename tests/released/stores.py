@@ -12,6 +12,9 @@ From 332a93bf on, there are these archives too:
     *-fsync-failed.tar.xz  a killed store, and the empty file of a failed fsync.  This module has added that file
     up-named.tar.xz        the folder of a lab whose mini.toml names a server
 
+miniredis_note_2.tar.xz is from f438c4cac, where a manifest's note got the line `outranks`.  Its crash log has writes from
+after a backup was copied over dump.rdb.  Later releases record that as redis-outranked.tar.xz.
+
 clusters.py explains the archives of clusters.  From 9f6d6358 on, a node of kvstore stores the path of its temporary folder,
 so it opens as a copy.
 """
@@ -420,6 +423,22 @@ def write_redis_variants(into):
         with default_redis_in(Path(folder)) as port:
             write_crash_log(port)
         pack(Path(folder, "data"), into / "redis-default.tar.xz")
+    write_outranked_snapshot(into / "redis-outranked.tar.xz")
+
+
+def write_outranked_snapshot(archive):
+    """The snapshot has only the key "backup".  The log lacks that key, and has all the others."""
+    with tempfile.TemporaryDirectory() as folder:
+        data = Path(folder, "data")
+        data.mkdir()
+        with default_redis_in(Path(folder)) as port, redis.Redis(port=port) as client:
+            client.set("backup", 1)
+            client.save()
+            backup = (data / "dump.rdb").read_bytes()
+            client.flushall()
+            (data / "dump.rdb").write_bytes(backup)
+            write_redis(port)
+        pack(data, archive)
 
 
 def write_rabbit_variants(into):

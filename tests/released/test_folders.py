@@ -85,6 +85,15 @@ def test_a_crash_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release,
 
 
 @pytest.mark.slow
+def test_a_crash_log_is_loaded_beside_a_snapshot_that_it_outranks(tmp_path):
+    archive = Path(__file__).with_name("miniredis_note_2.tar.xz")
+    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path], check=True)
+    for _ in range(2):
+        with default_redis_in(tmp_path) as port, redis.Redis(port=port) as client:
+            assert (read_redis(port), client.get("backup")) == (IN_REDIS, None)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 @pytest.mark.parametrize("release", since("0.4.0"))
 def test_hash_fields_keep_their_deadlines(release, appendonly, tmp_path):

@@ -5,7 +5,6 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
-from xxhash import xxh64_hexdigest
 
 from durable.disk import DiskError
 from miniredis.persistence.starting import LoadFailed
@@ -352,18 +351,6 @@ async def test_a_snapshot_that_is_replaced_under_a_running_server_hides_no_later
     assert files(server.disk)["dump.rdb"] == backup["dump.rdb"]
     again("SAVE")
     assert server.disk.exists("dump.rdb.unread-1") == is_written_afterwards
-
-
-async def test_the_manifest_says_which_snapshot_the_log_outranks():
-    disk = new_disk()
-    write = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n"
-    note = (
-        b"# continues dump.rdb none\n# outranks dump.rdb 8-%s\n# temporary\n"
-        % xxh64_hexdigest(b"a backup" * 2).encode()
-    )
-    disk.restore({"dump.rdb": b"a backup", "appendonlydir/1.aof": write, MANIFEST: note + b"file 1.aof seq 1 type i\n"})
-    assert await value_at_a_start(disk) == "v"
-    assert disk.read(MANIFEST).startswith(note)
 
 
 @pytest.mark.parametrize("ending", ["SHUTDOWN NOSAVE", "no save points", "DEBUG RELOAD NOSAVE"])
