@@ -1,13 +1,18 @@
 """`mini kafka cluster`: a lab of Kafka's nodes alone.  Its folders and its output call the nodes by their numbers."""
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
+from durable.journal import CorruptJournal
+from durable.real_disk import RealDisk
 from lab.servers import with_dependencies
 from lab.supervisor import Supervisor
+from minikafka.log.folder_identity import METADATA_FOLDER
+from raft.storage import stored_voters
 
 
 class KafkaCluster(Supervisor):
@@ -23,7 +28,10 @@ class KafkaCluster(Supervisor):
         (kafka,) = with_dependencies(["kafka"])
         options = tuple(word for key, value in overrides.items() for word in ("--override", f"{key}={value}"))
         folders = tuple(str(number) for number in range(1, max(brokers, kafka.row.nodes_max) + 1))
-        server = replace(kafka.resized(brokers), port=base_port, options=options, folders=folders)
+        # The voters of a cluster never change.  So the nodes that it did not begin with are only brokers.
+        voters = min(brokers, _first_voters(data / folder for folder in folders))
+        command = partial(kafka.command, voters=voters)
+        server = replace(kafka.resized(brokers), command=command, port=base_port, options=options, folders=folders)
         super().__init__(data, [server], say=say_by_number, strict_ports=True)
 
     def farewell(self) -> str:
@@ -36,3 +44,12 @@ class KafkaCluster(Supervisor):
         bootstrap = ",".join(row["address"] for row in rows.values())
         ready = f"Ready: --bootstrap-server {bootstrap}"
         return "\n".join([*brokers, "", ready, f"Data and logs: {self.data}.  Ctrl-C stops all."])
+
+
+def _first_voters(folders: Iterable[Path]) -> int:
+    """Return with how many voters the cluster in these folders began, or 0 if it is new."""
+    for folder in folders:
+        with suppress(CorruptJournal, OSError):  # that node will report its files
+            if voters := stored_voters(RealDisk(), str(folder / METADATA_FOLDER)):
+                return len(voters)
+    return 0

@@ -55,6 +55,17 @@ def was_founded(disk: Disk, folder: str) -> bool:
     return disk.exists(snapshots) and bool(disk.listdir(snapshots))
 
 
+def stored_voters(disk: Disk, folder: str) -> frozenset[int]:
+    """Return the voters of the newest snapshot in a `folder` with one group, or none if it has no snapshot.
+
+    No file is changed.  Raises CorruptJournal, OSError.
+    """
+    snapshots = join(folder, "snapshots")
+    names = disk.listdir(snapshots) if disk.exists(snapshots) else []
+    newest = max((name for name in names if name.endswith(SUFFIX)), default=None)
+    return read_snapshot(disk, join(snapshots, newest)).membership.voters if newest else frozenset()
+
+
 class Store:
     """The journal that all groups of a process share, and the folder of their snapshots."""
 
@@ -221,13 +232,8 @@ class GroupStorage:
 
     def found_snapshot(self, path: str) -> None:
         """Load a snapshot file.  Files come in the order of their names, the newest last.  Raises CorruptJournal."""
-        content = cast(bytes, memoryview(self.store.disk.read(path)))  # a view, so that its record is not copied
-        records = [record for _, record in whole_records(path, content, base=0)]
-        if len(records) != 1:
-            raise CorruptJournal(path, 0, f"a snapshot has one record, but this file has {len(records)}")
-        index, term, membership, data = msgpack.unpackb(records[0], use_list=False)
-        self._snapshot = Snapshot(index, term, Membership.decode(membership), data)
-        self.snapshot_bytes = len(data)
+        self._snapshot = read_snapshot(self.store.disk, path)
+        self.snapshot_bytes = len(self._snapshot.data)
 
     def finish_loading(self) -> None:
         """Check that the log and the snapshot fit together, after both are read.  Raises Unreadable."""
@@ -251,11 +257,6 @@ class GroupStorage:
     def is_new(self) -> bool:
         """Whether nothing of this group was ever stored here."""
         return self._snapshot is None and self._hard_state == HardState() and not self._entries
-
-    @property
-    def snapshot_membership(self) -> Membership:
-        """The membership in the stored snapshot, which is empty if there is none.  Read this before `take`."""
-        return (self._snapshot or Snapshot()).membership
 
     def take(self) -> SavedState:
         """Return the state that was read at the start.  Call this only once: afterwards the node keeps the state."""
@@ -331,6 +332,16 @@ class GroupStorage:
             self._snapshot_record_at = self.store.write(self._snapshot_record)
         if self._state is not None and self._state_at < limit:
             self._state_at = self.store.write(self._state)
+
+
+def read_snapshot(disk: Disk, path: str) -> Snapshot:
+    """Return the snapshot in a file.  Raises CorruptJournal, OSError."""
+    content = cast(bytes, memoryview(disk.read(path)))  # a view, so that its record is not copied
+    records = [record for _, record in whole_records(path, content, base=0)]
+    if len(records) != 1:
+        raise CorruptJournal(path, 0, f"a snapshot has one record, but this file has {len(records)}")
+    index, term, membership, data = msgpack.unpackb(records[0], use_list=False)
+    return Snapshot(index, term, Membership.decode(membership), data)
 
 
 def packed_snapshot(snapshot: Snapshot) -> bytes:

@@ -57,6 +57,7 @@ from raft.membership import Membership
 from raft.node import Refused
 from raft.ready import Role
 from raft.ready import Settings as RaftSettings
+from raft.storage import stored_voters
 from serving.background import Background, Tick, aligned
 
 logger = logging.getLogger("minikafka.controller")
@@ -169,9 +170,9 @@ class Quorum:
         self.controller_settings = replace(controller_settings(settings), ignores_case=ignores_case(disk, folder))
 
         # The voters are those of the first start (fixed_voters.py).
-        stored_voters = self.host.store.group(METADATA_GROUP).snapshot_membership.voters or frozenset(voters)
-        check_voters(voters.keys(), stored_voters, folder)
-        self.host.transport.fixed_members = stored_voters
+        first_voters = stored_voters(disk, folder) or frozenset(voters)
+        check_voters(voters.keys(), first_voters, folder)
+        self.host.transport.fixed_members = first_voters
         self.host.transport.on_rejected = self._rejected
 
     def start(self) -> None:

@@ -18,6 +18,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Hashable, Iterator
 from contextlib import closing, contextmanager, suppress
+from itertools import chain
 from posixpath import join
 from typing import TYPE_CHECKING
 
@@ -83,7 +84,7 @@ class Pairing:
 
     @property
     def has_crash_log(self) -> bool:
-        """Whether this server has written or loaded a log that nobody has asked for.  It may be switched off by now."""
+        """Whether this server has written a log that nobody has asked for.  It may be switched off by now."""
         return self._began_as_crash_log and not self.log_is_requested
 
     def make_log_lasting(self) -> None:
@@ -142,9 +143,9 @@ class Pairing:
             if not self.names.is_in_use(usual):
                 usual.upgrade()
             logs.sort(key=lambda log: log.manifest.note.is_crash_log)  # of two logs, the crash log is another's
-        newest = next(filter(self._is_newest, logs), None)
+        newest = next(filter(self._is_newest, chain(logs, self.names.renamed_logs())), None)
         own_logs = [log for log in logs if log.manifest.note.mentions(settings.dbfilename)]
-        self._passed_over = [log.prefix for log in own_logs if log is not newest]
+        self._passed_over = [log.prefix for log in own_logs if log is not newest and not self.names.is_in_use(log)]
         if newest is not None:
             self._continue(newest)
             return True
@@ -184,7 +185,7 @@ class Pairing:
         """Go on with a log that the start loads."""
         note = log.manifest.note
         self.folder = log
-        self._began_as_crash_log = note.is_crash_log and not self.log_is_requested
+        self._began_as_crash_log &= note.is_crash_log
         self._has_owned_snapshot |= note.mentions(self.settings.dbfilename)
         snapshot = self._present_snapshot()
         if snapshot.fingerprint == NO_FILE or snapshot in note.snapshots:
@@ -198,8 +199,8 @@ class Pairing:
             logger.warning("%s is not read, because appendonly yes loads only its log", snapshot.name)
 
         # A backup of this very snapshot may have been copied back.  Nothing in the folder shows that, so say what is loaded.
-        if note.is_crash_log and snapshot.fingerprint != NO_FILE and snapshot in note.snapshots:
-            text = "The log is loaded, since it has all of %s and the later writes.  "
+        if note.is_crash_log and snapshot.fingerprint != NO_FILE:
+            text = "The log is loaded, since it is newer than %s.  "
             advice = "To restore a backup, stop the server, move %s.* away if it is there, and copy the backup again"
             logger.info(text + advice, snapshot.name, join(log.path, log.prefix))
 

@@ -46,4 +46,4 @@ def start_what_is_due(saver: Saver, rewriter: Rewriter, disk_stalls: bool) -> No
         logger.info("the append-only file has grown from %d to %d bytes", state.log_base_size, state.log_size)
         if rewriter.begin():
             # Without `appendonly yes`, Redis has no rewrite that could refuse a BGSAVE.
-            state.child_yields = log.is_complete and not rewriter.pairing.log_is_requested
+            state.child_yields = log.is_complete and not rewriter.pairing.log_is_requested and not rewriter.is_overdue()

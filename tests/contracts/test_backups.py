@@ -66,11 +66,12 @@ def test_a_snapshot_of_a_running_redis_is_restored(restore, flags):
     with running("redis", command, redis_answers) as server, redis.Redis(port=server.port) as client:
         client.set("k", "backed up")
         do_with_redis_cli("back up Redis")
-        client.set("k", "bad")
-        do_with_redis_cli(restore)
-        until(lambda: not server.child.running)
-        server.restart()
-        assert client.get("k") == b"backed up"
+        for _ in range(3):  # what one restore leaves must not be in the way of the next
+            client.set("k", "bad")
+            do_with_redis_cli(restore)
+            until(lambda: not server.child.running)
+            server.restart()
+            assert client.get("k") == b"backed up"
 
 
 @pytest.mark.slow

@@ -71,6 +71,21 @@ def test_the_verbs_find_a_cluster_that_runs_alone(mini):
             cluster.terminate()
 
 
+@pytest.mark.slow
+def test_a_kafka_cluster_that_runs_alone_grows_by_brokers_and_keeps_its_topics(mini):
+    base_port = free_ports(0, 4)
+    at = f"--bootstrap-server 127.0.0.1:{base_port}"
+    for brokers in 1, 2:
+        command = our_program("cli.main", "kafka", "cluster", f"--brokers={brokers}", f"--base-port={base_port}")
+        with subprocess.Popen(command, env=environment(), stdout=subprocess.DEVNULL) as cluster:
+            try:
+                until(lambda: cluster.poll() is not None or mini.run("wait --timeout 0").exit_code == 0)
+                mini(f"kafka topics create on-{brokers} --replication-factor {brokers} {at}")
+                assert "on-1" in mini(f"kafka topics list {at}")
+            finally:
+                cluster.terminate()
+
+
 PROJECT = """
 [redis]
 port = 0

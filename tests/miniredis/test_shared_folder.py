@@ -41,6 +41,32 @@ def test_a_replica_without_save_points_leaves_the_snapshot_of_another_server_alo
         assert not (tmp_path / "dump.rdb").exists()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("guest_is_first", [False, True])
+def test_bgrewriteaof_of_a_server_without_a_log_leaves_the_log_of_another_alone(tmp_path, guest_is_first):
+    owner = Redis({"dir": tmp_path, "appendonly": "yes"})
+    guest = Redis({"dir": tmp_path, "appendonly": "no", "dbfilename": "guest.rdb"})
+    first, second = (guest, owner) if guest_is_first else (owner, guest)
+    with first, second:
+        said(owner.port, "SET k owned", "QUIT")
+        said(guest.port, "BGREWRITEAOF", "QUIT")
+        until(lambda: b"aof_rewrite_in_progress:0" in said(guest.port, "INFO persistence", "QUIT"))
+        owner.kill()
+        owner.restart()
+        assert b"owned" in said(owner.port, "GET k", "QUIT")
+
+
+@pytest.mark.slow
+def test_a_server_does_not_set_aside_a_log_that_was_in_use_at_its_start(tmp_path):
+    with Redis({"dir": tmp_path, "appendonly": "yes"}) as owner:
+        said(owner.port, "SAVE", "SET k owned", "QUIT")
+        with Redis({"dir": tmp_path, "appendonly": "no", "save": "3600 1"}) as guest:
+            owner.stop()
+            said(guest.port, "SAVE", "QUIT")
+        owner.restart()
+        assert b"owned" in said(owner.port, "GET k", "QUIT")
+
+
 def test_the_variables_of_a_kubernetes_service_are_not_settings():
     variables = {
         "MINI_REDIS_PORT": "tcp://10.0.0.1:7000",

@@ -288,10 +288,14 @@ def _stop(kafka: Kafka) -> None:
         node.child.kill()
 
 
-def kafka_command(port: int, directory: Path, number: int, *, nodes: int, dial: Dial | None = None) -> list[str]:
-    """Return the command of one node of `mini up`.  `port` is the first node's."""
-    properties = kafka_nodes.properties_of(port, number, nodes, directory)
+def kafka_command(
+    port: int, directory: Path, number: int, *, nodes: int, dial: Dial | None = None, voters: int = 0
+) -> list[str]:
+    """Return the command of one node of `mini up`.  `port` is the first node's.  By default, all `nodes` vote."""
+    properties = kafka_nodes.properties_of(port, number, nodes, directory, voters)
     # A broker gives up after a minute without a majority.  In the lab, the user starts the next one at leisure.
     properties["initial.broker.registration.timeout.ms"] = str(2**31 - 1)
     properties["mini.ipv6.loopback"] = "true"
-    return kafka_nodes.command_of(properties | (kafka_nodes.dialling(number, nodes, dial, NODES_MAX) if dial else {}))
+    if dial:
+        properties |= kafka_nodes.dialling(number, voters or nodes, dial, max(nodes, NODES_MAX))
+    return kafka_nodes.command_of(properties)

@@ -29,14 +29,14 @@ def folder_setting(directory: Path) -> str:
     return "log.dir" if "," in str(directory) else "log.dirs"
 
 
-def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> dict[str, str]:
+def properties_of(base_port: int, number: int, nodes: int, directory: Path, voters: int = 0) -> dict[str, str]:
     """Return the settings of node `number` in a cluster of `nodes`, which dial each other directly.
 
-    A `number` above `nodes` is that of an added broker.
+    A `number` above `nodes` is that of an added broker.  So is one above `voters`, if the cluster began with fewer nodes.
     """
     port = port_of(base_port, number)
     copies = min(nodes, 3)
-    is_controller = number <= nodes
+    is_controller = number <= (voters or nodes)
     listeners = f"PLAINTEXT://127.0.0.1:{port}"
     if is_controller:
         listeners += f",CONTROLLER://127.0.0.1:{port + 1}"
@@ -54,7 +54,7 @@ def properties_of(base_port: int, number: int, nodes: int, directory: Path) -> d
         "min.insync.replicas": str(max(copies - 1, 1)),
         "transaction.state.log.min.isr": str(max(copies - 1, 1)),
         **dict.fromkeys(INTERNAL_FACTORS, str(copies)),
-        **dialling(number, nodes, dial),
+        **dialling(number, voters or nodes, dial, nodes),
     }
 
 

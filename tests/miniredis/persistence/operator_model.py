@@ -65,7 +65,7 @@ class Operator:
         self.backups = []
         self.copied = None  # the last snapshot that the operator has put into the folder
         self.allowed = {()}
-        self.has_lasting_log = False  # the folder may have a log that somebody has asked for
+        self.has_lasting_log = False  # the folder may have a log that a shutdown leaves
         self.log_is_on = False
 
     async def play(self, steps):
@@ -250,14 +250,8 @@ class Operator:
         await self.start_restored(backup)
 
     async def start_restored(self, backup):
-        older = self.allowed if self.has_unread_log() else set()
         self.allowed = {backup}
         await self.start("a restore has failed")
-        self.allowed |= older
-
-    def has_unread_log(self):
-        """Return whether a server that keeps nothing has left a log alone.  A start with other settings may load it."""
-        return not self.has_read_log and self.disk.exists(LOGS) and self.disk.listdir(LOGS)
 
     # -- stops and starts -----------------------------------------------------------------------------------------
 
@@ -304,7 +298,7 @@ class Operator:
                 self.disk.crash()
                 if saves and self.disk.options.capacity is None:
                     self.saved()
-                elif save is False and not self.has_lasting_log and not self.disk_has_failed and self.has_read_log:
+                elif save is False and not self.has_lasting_log and not self.disk_has_failed:
                     self.allowed = {await self.state_in_dump()}
                 return True
         if (
@@ -329,8 +323,8 @@ class Operator:
         self.settings = dict(self.in_file)
         self.log_is_on = has_log(self.settings)
         self.log_is_trusted = True
-        self.has_read_log = self.log_is_on or has_save_points(self.settings)
         self.has_lasting_log |= self.settings.get("appendonly") == "yes"
+        self.has_lasting_log |= not self.log_is_on and self.disk.exists(LOGS)  # such a server deletes no log
         self.disk_has_failed = False
         self.expect(self.allowed, what)
 

@@ -163,6 +163,23 @@ async def test_the_log_continues_the_snapshots_of_both_names_after_config_set_db
     assert await value_at_a_start(server.disk, f"--dbfilename {name}") == "v"
 
 
+@pytest.mark.parametrize("name", ["dump.rdb", "b.rdb"])
+async def test_a_crash_log_that_is_named_after_its_former_snapshot_is_found(name):
+    server = await start(new_disk(), "--enable-protected-configs yes --dbfilename a.rdb")
+    server("CONFIG", "SET", "dbfilename", name)
+    server("SET", "k", "v")
+    assert await value_at_a_start(server.disk, "--dbfilename other.rdb") is None
+    for _ in range(2):
+        assert await value_at_a_start(server.disk, f"--dbfilename {name}") == "v"
+
+
+async def test_a_start_with_appendonly_no_deletes_no_crash_log():
+    server = await start(new_disk())
+    server("SET", "k", "v")
+    stop(await start(server.disk, NO), save=False)
+    assert await value_at_a_start(server.disk) == "v"
+
+
 async def test_a_write_that_save_has_stored_survives_a_power_failure_under_a_fast_log():
     server = await start(new_disk(), "--appendfsync no")
     server("SET", "k", "v")
@@ -457,6 +474,17 @@ async def test_bgsave_does_not_wait_for_the_rewrite_of_a_crash_log(command):
     await server.child_ends()
     assert server.state.log_size < 1000
     assert await value_at_a_start(server.disk) == "later"
+
+
+async def test_frequent_bgsaves_do_not_keep_the_crash_log_from_shrinking():
+    server = await rewriting_after_a_load(DEFAULT)
+    for _ in range(2):
+        assert server.ask("BGSAVE") == "Background saving started"
+        await server.child_ends()
+        await server.later(100)
+    assert server.ask("BGSAVE").startswith("ERR Another child process is active")
+    await server.child_ends()
+    assert server.state.log_size < 1000
 
 
 async def test_bgsave_is_refused_during_a_rewrite_that_the_user_has_asked_for():
