@@ -78,10 +78,17 @@ class LetterIntake:
             [(message, _, _)] = self._store.read(self._message_numbers[-1:], queue_number)
             self.checkpoint = int.from_bytes(message.body)
 
-    def on_joined(self, waiting: Iterable[Entry], cluster_id: int) -> None:
-        """Begin with all letters that wait for this node.  Its replica is up to date now, and its queues are open."""
+    def on_joined(self, waiting: Iterable[Entry], last_position: int, cluster_id: int) -> None:
+        """Begin with all letters that wait for this node.  Its replica is up to date now, and its queues are open.
+
+        last_position  of the latest letter that the Raft log has made, for any home
+        """
         self._due = deque(waiting)
         self._cluster_id = cluster_id
+
+        # A Raft log from an older backup gives its positions again.  The new letters must not count as taken.
+        if self.checkpoint > last_position:
+            self._write_checkpoint(0)
 
     def on_letter(self, entry: Entry) -> None:
         """Take note of a new letter for this node.  Before the join, it may be one of the past that the log replays."""

@@ -310,3 +310,32 @@ def test_letters_that_a_full_disk_has_refused_survive_a_blackout():
         return await arrived_at_last(nodes)
 
     assert on_three_nodes(scenario) == TEN
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("is_away", [False, True], ids=["at once", "after an absence"])
+def test_a_checkpoint_that_is_ahead_of_a_restored_log_hides_no_new_letter(is_away):
+    async def scenario(nodes):
+        # A backup of running nodes has copied the folder `classic` last.
+        await with_ten_messages(nodes)
+        await asyncio.sleep(1)
+        backups = {name: nodes.disk(name).image(lambda change: True) for name in nodes.hosts}
+        await reject_all(nodes)
+        assert await arrived_at_last(nodes) == TEN
+        await asyncio.sleep(1)
+        later = nodes.disk("n3").image(lambda change: True)
+        backups["n3"] = {path: content for path, content in backups["n3"].items() if "data/classic" not in path}
+        backups["n3"] |= {path: content for path, content in later.items() if "data/classic" in path}
+        for name, backup in backups.items():
+            nodes.world.kill(name)
+            nodes.replace_disk(name, backup)
+        await nodes.start()
+
+        if is_away:
+            await nodes.stop("n3")
+        await reject_all(nodes)
+        if is_away:
+            await nodes.start("n3")
+        return await arrived_at_last(nodes)
+
+    assert on_three_nodes(scenario) == TEN
