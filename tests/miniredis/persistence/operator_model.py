@@ -65,6 +65,7 @@ class Operator:
         self.backups = []
         self.copied = None  # the last snapshot that the operator has put into the folder
         self.allowed = {()}
+        self.passed_over = set()  # the states that `appendonly yes` has left for a log that names no snapshot
         self.has_lasting_log = False  # the folder may have a log that a shutdown leaves
         self.log_is_on = False
 
@@ -251,6 +252,7 @@ class Operator:
 
     async def start_restored(self, backup):
         self.allowed = {backup}
+        self.passed_over = set()
         await self.start("a restore has failed")
 
     # -- stops and starts -----------------------------------------------------------------------------------------
@@ -341,8 +343,9 @@ class Operator:
         keeps_nothing = not asks_for_log and not has_save_points(self.in_file)
         log_names_no_snapshot = self.disk.exists(MANIFEST) and b"#" not in self.disk.read(MANIFEST)
         if keeps_nothing or (log_names_no_snapshot and not asks_for_log):
-            self.allowed.add(await self.state_in_dump())
+            self.allowed |= {await self.state_in_dump(), *self.passed_over}
         if log_names_no_snapshot and asks_for_log and not self.is_logging_there():
+            self.passed_over = set(self.allowed)
             self.allowed.add(await self.state_in_log())
 
     def is_logging_there(self):
