@@ -5,14 +5,10 @@ several of them may share a folder, each with its own `dbfilename`, and their cr
 *second name* of a log is therefore that of its snapshot, as in `dump.rdb.aof`.
 """
 
-from collections.abc import Iterator
-from fnmatch import filter as matching
-from posixpath import join
 from typing import TYPE_CHECKING
 
 from durable.disk import Disk
 from miniredis.persistence.aof_folder import LogFolder
-from miniredis.persistence.aof_manifest import ManifestError
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -39,28 +35,10 @@ class LogNames:
         log.is_unread = log.has_data_of_its_own
         return log
 
-    def renamed_logs(self) -> Iterator[LogFolder]:
-        """Yield the crash logs that continue our snapshot, but have the name of the one before a CONFIG SET dbfilename."""
-        path = join(self.engine.data_folder.path, self.settings.appenddirname)
-        manifests = matching(self.disk.listdir(path), "*.aof.manifest") if self.disk.exists(path) else []
-        for manifest in manifests:
-            name = manifest.removesuffix(".manifest")
-            if name in (self.usual, self.second):
-                continue
-            try:
-                log = self.log(name, self.engine.data_folder.path)
-                log.read()
-            except ManifestError, OSError:  # it may be another user's
-                continue
-            if log.manifest.note.is_crash_log and log.manifest.note.mentions(self.settings.dbfilename):
-                yield log
-
     def is_taken(self, usual: LogFolder, for_crash_log: bool) -> bool:
         """Return whether a new log must leave the usual name to somebody else."""
         note = usual.manifest.note
         settings = self.settings
-        if not settings.appendonly:  # BGREWRITEAOF may still write a log
-            return self.is_of_another_server(usual)
         if not for_crash_log:
             return note.is_crash_log and self.is_of_another_server(usual)
         # Servers with their own `dbfilename` may start at the same moment.

@@ -18,7 +18,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Hashable, Iterator
 from contextlib import closing, contextmanager, suppress
-from itertools import chain
 from posixpath import join
 from typing import TYPE_CHECKING
 
@@ -143,7 +142,7 @@ class Pairing:
             if not self.names.is_in_use(usual):
                 usual.upgrade()
             logs.sort(key=lambda log: log.manifest.note.is_crash_log)  # of two logs, the crash log is another's
-        newest = next(filter(self._is_newest, chain(logs, self.names.renamed_logs())), None)
+        newest = next(filter(self._is_newest, logs), None)
         own_logs = [log for log in logs if log.manifest.note.mentions(settings.dbfilename)]
         self._passed_over = [log.prefix for log in own_logs if log is not newest and not self.names.is_in_use(log)]
         if newest is not None:

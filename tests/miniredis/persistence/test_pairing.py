@@ -164,13 +164,23 @@ async def test_the_log_continues_the_snapshots_of_both_names_after_config_set_db
 
 
 @pytest.mark.parametrize("name", ["dump.rdb", "b.rdb"])
-async def test_a_crash_log_that_is_named_after_its_former_snapshot_is_found(name):
+async def test_config_rewrite_saves_the_name_of_a_crash_log_that_is_named_after_its_former_snapshot(name):
     server = await start(new_disk(), "--enable-protected-configs yes --dbfilename a.rdb")
     server("CONFIG", "SET", "dbfilename", name)
     server("SET", "k", "v")
-    assert await value_at_a_start(server.disk, "--dbfilename other.rdb") is None
-    for _ in range(2):
-        assert await value_at_a_start(server.disk, f"--dbfilename {name}") == "v"
+    assert "appendfilename a.rdb.aof" in server.engine.settings.rewrite("")
+    assert await value_at_a_start(server.disk, f"--dbfilename {name} --appendfilename a.rdb.aof") == "v"
+
+
+async def test_a_backup_that_is_restored_under_its_own_name_outlives_the_return_to_appendonly_yes():
+    server, backup = await server_with_a_backup(YES)
+    server("SET", "k", "bad")
+    stop(server)
+    server.disk.restore({"b.rdb": backup["dump.rdb"]})
+    restored = await start(server.disk, f"{NO} --dbfilename b.rdb")
+    restored("CONFIG", "SET", "appendonly", "yes")
+    await restored.child_ends()
+    assert await value_at_a_start(server.disk, f"{YES} --dbfilename b.rdb") == "backed up"
 
 
 async def test_a_start_with_appendonly_no_deletes_no_crash_log():

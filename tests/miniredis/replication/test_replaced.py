@@ -196,7 +196,7 @@ async def test_keys_that_have_expired_on_a_master_without_an_origin_are_not_save
 
 @simulated
 async def test_an_older_backup_of_the_same_origin_saves_nothing(cluster):
-    """It cannot be told from a master that has deleted the other keys."""
+    """Such a master cannot be told from one that has deleted the other keys."""
     master, replica = await pair_with_a_key(cluster, LOG)
     await master("SAVE")
     backup = master.disk.read("dump.rdb")
