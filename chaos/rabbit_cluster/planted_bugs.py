@@ -158,7 +158,7 @@ BUGS = [
         Change(Transit.send, "durable=target.durable", "durable=False"),
         verdict="is lost", needs=under("chores", stops="one after the other", workload=REJECTING), seed=1),
     Bug("letter-before-join", "A node that starts drops the dead letters for its classic queues until it has joined.",
-        Change(Member.on_joined, "self.replica.letters.for_home(self.id)", "[]"),
+        Change(Member.on_joined, "letters.for_home(self.id)", "[]"),
         verdict="is lost", needs=under("fresh", stops="each in turn", workload=REJECTING), seed=1),
     Bug("leaders-own-time", "A leader writes its own time into the log, so timers stand still after a clock was ahead.",
         Change(Consensus._append, "log_time.now_ms()", "broker.clock.now_ms()"),

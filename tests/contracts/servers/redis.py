@@ -324,6 +324,11 @@ async def master_with_other_items(subject):
     await subject.send(*(("SET", number, subject.item(number)) for number in (1, 2)), to="n2")
 
 
+async def master_with_other_items_again(subject):
+    await master_with_other_items(subject)
+    subject.disk.restore({"data/dump.rdb.replaced": b"what an earlier resync has replaced"})
+
+
 async def full_resync(subject):
     subject.owed, subject.allowed = {subject.item(1)}, set(map(subject.item, (0, 1, 2)))
     await copy(subject, "n1", "n2")
@@ -351,7 +356,7 @@ POWER = {
     "upgrade of a single file": Procedure(WithLog, log_of_redis_6, start_and_write, zeros=False),
     "torn tail": Procedure(WithLog, kill_during_a_write, start_and_write),
     "full resync into the log": Procedure(WithLog, master_with_other_items, full_resync),
-    "full resync into the snapshot": Procedure(WithSnapshots, master_with_other_items, full_resync),
+    "full resync into the snapshot": Procedure(WithSnapshots, master_with_other_items_again, full_resync),
 }
 IN_NO_PROCEDURE = {
     "miniredis/commands/keys.py: del_": "It calls the command UNLINK, which touches no file.",

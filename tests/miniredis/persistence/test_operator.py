@@ -31,6 +31,8 @@ BUGS = {
     "an old log undoes a restore": Change(Pairing._set_old_logs_aside, "log.set_aside()", "pass"),
 }
 # fmt: on
+FIRST_SEEDS = dict(zip(BUGS, (162, 72, 0, 4, 11), strict=True))
+"""A seed that catches each bug.  After a change of the operator, the search goes on from there."""
 
 
 @pytest.fixture(autouse=True)
@@ -50,5 +52,5 @@ async def test_only_an_order_loses_a_write_and_a_restore_gives_the_backup(first)
 @pytest.mark.parametrize("bug", BUGS)
 async def test_the_operator_notices_a_planted_bug(bug):
     with BUGS[bug].applied(), pytest.raises(Violation):
-        for seed in range(1000):
+        for seed in range(FIRST_SEEDS[bug], 2000):
             await Operator(seed).play(STEPS)
