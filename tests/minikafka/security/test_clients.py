@@ -29,7 +29,7 @@ from minikafka.security import protection
 from minikafka.wire.apis import APIS, BY_NAME
 from minikafka.wire.frame import request_frame
 from minikafka.wire.messages.cluster import DescribeQuorumRequest
-from raft.transport import EMPTY, frame
+from raft.transport import REJECTION, frame
 from tests.minikafka.security.clients import Caller
 from tests.waiting import until
 
@@ -132,7 +132,8 @@ def test_the_controllers_port_wants_a_certificate_and_a_login_for_kafka_and_for_
     port, login = broker._port("controller"), ("PLAIN", USER, PASSWORD)
     envelope = request_frame(wrap(DescribeQuorumRequest(topics=[])), 0, 1)
     hello = frame(msgpack.packb(["mini-raft", 1, "metadata", 2, 1]))
-    assert answer_to(port, hello, tls(), login) == EMPTY and answer_to(port, envelope, tls(), login)
+    assert answer_to(port, hello, tls(), login) == frame(REJECTION)  # Raft has read it, and node 2 is no voter here
+    assert answer_to(port, envelope, tls(), login)
     for request in (envelope, hello):
         assert answer_to(port, request, tls()) is None
         assert answer_to(port, request, tls(with_certificate=False), login) is None

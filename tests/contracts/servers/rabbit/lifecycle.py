@@ -300,7 +300,7 @@ PLANTED_BUGS = {
     "STOPS": ("three nodes: dead letters from classic to quorum",
               Change(Transit.send, "durable=target.durable", "durable=False")),
     "STOPS, a late home": ("three nodes: dead letters from quorum to classic",
-                           Change(Member.on_joined, "self.replica.letters.for_home(self.id)", "[]")),
+                           Change(Member.on_joined, "letters.for_home(self.id)", "[]")),
     "STOPS, a second replay": ("three nodes: dead letters from quorum to classic",
                                Change(LetterIntake._take, "position > self.checkpoint and ", "")),
     "STOPS, acks": ("three nodes: the last acks", Change(ClusterServer._leave, "each.is_idle", "True")),
