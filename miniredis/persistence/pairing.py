@@ -96,7 +96,7 @@ class Pairing:
 
     @property
     def _owns_snapshot(self) -> bool:
-        """False if this server saves no snapshots.  `dbfilename` may then be another's, who must not load our log."""
+        """False if this server saves no snapshots.  Another server may then use `dbfilename`, and must not load our log."""
         return bool(self.settings.save) or self._has_owned_snapshot
 
     def note(self) -> Note:
@@ -199,7 +199,7 @@ class Pairing:
 
         # A backup of this very snapshot may have been copied back.  Nothing in the folder shows that, so say what is loaded.
         if note.is_crash_log and snapshot.fingerprint != NO_FILE:
-            text = "The log is loaded, since it is newer than %s.  "
+            text = "The log is loaded, since it has all writes that came after %s.  "
             advice = "To restore a backup, stop the server, move %s.* away if it is there, and copy the backup again"
             logger.info(text + advice, snapshot.name, join(log.path, log.prefix))
 

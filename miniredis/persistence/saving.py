@@ -118,9 +118,8 @@ class Saver:
 
         is_in_log  whether the log was whole when the snapshot was taken
         """
-        if (
-            self.state.child == "aof" and not self.log.is_on
-        ):  # its log would have older data, and pass for the newer file
+        # While the log is off, a running rewrite has older data than this snapshot, and would pass for the newer file.
+        if self.state.child == "aof" and not self.log.is_on:
             self._child.cancel("aof")
             self.state.rewrite_scheduled = True
         with self.pairing.replacing_snapshot(written, is_in_log):
