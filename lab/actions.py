@@ -1,7 +1,7 @@
 """What a user can do to the nodes of a running lab.  Each action logs an event, and returns lines for the user.
 
     kill, stop, pause, resume    send a signal to each process
-    cut, slow, heal              change the links between the nodes of a cluster (tooling/processes/links.py)
+    cut, slow, heal              change the links between the nodes of a cluster, and those of commands (command_links.py)
 
 The event is logged before the action, so that a cause stands before its effects in `mini events`.  An action that
 would change nothing says so, and logs nothing.  Only the demo backends are told before the event: that can fail on a
@@ -12,10 +12,13 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Any
 
-from lab.members import Lab, Member, ending
+from lab.application import why_no_link
+from lab.command_links import ways_around
+from lab.members import Lab, Member
 from lab.servers import meaning_of
 from tooling.plurals import listed
 from tooling.processes import demo_faults
+from tooling.processes.child import ending
 from tooling.processes.links import Links
 from tooling.terminal import mini
 
@@ -55,10 +58,20 @@ async def kill(lab: Lab, members: Sequence[Member]) -> list[str]:
 async def stop(lab: Lab, members: Sequence[Member]) -> list[str]:
     for member in members:  # the first to stop would wait for a frozen one
         member.child.resume()
-    for member in chain(*lab.in_stop_order(members)):  # one after the other, so that each can hand over its work
+    in_order = sorted(chain(*lab.in_stop_order(members)), key=lambda each: lab.stop_rank_of(each.server), reverse=True)
+    for member in in_order:  # one after the other, so that each can hand over its work
         lab.log.info("Asked %s to stop, with SIGTERM", member.name, extra={"event": "stopped"})
         await member.stop()
     return [f"{member.name}: gone, {ending(member.child.exit_code)}" for member in members]
+
+
+def stop_waiting(members: Sequence[Member]) -> list[str]:
+    """Keep the commands that wait for a step from starting."""
+    waiting = [member for member in members if member.awaited]
+    for member in waiting:
+        member.was_stopped = True
+        member.note_end()
+    return [f"{member.name}: no longer waits for its start" for member in waiting]
 
 
 async def pause(lab: Lab, members: Sequence[Member]) -> list[str]:
@@ -89,28 +102,57 @@ SIGNALS = {"kill": kill, "stop": stop, "pause": pause, "resume": resume}
 
 
 def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
-    """Cut the members off from the rest of their clusters.  If they are a whole cluster, cut it into single nodes."""
+    """Cut the members off from the rest of their clusters, and cut the commands' links between them and other nodes.
+
+    If they are a whole cluster, cut it into single nodes.
+    """
     clusters = _by_cluster(lab, members)
     _notify_demo_backends(lab, members, cut=True)
+    is_one_whole_cluster = list(members) == lab.cluster_of(members[0])
+    command_sides = _sides_of(members, each_alone=is_one_whole_cluster)
+    has_these_sides = all(_is_isolated(side, lab.command_links.sides) for side in command_sides)
     lines = []
     for nodes in clusters:
-        server, links, names = nodes[0].server, nodes[0].links, [node.name for node in nodes]
+        links = nodes[0].links
         rest = [member for member in lab.cluster_of(nodes[0]) if member not in nodes]
-        if server.row.plays_faults:
-            others = "all clients, lb among them"
-        elif len(rest) > 4:
-            others = f"the rest of {server.group or server.name}"
-        else:
-            others = _names(rest) if rest else "each other"
-        sides = [names] if rest else [[name] for name in names]
-        if all(_is_isolated(side, links.sides) for side in sides):
+        sides = _sides_of(nodes, each_alone=not rest)
+        linked = _linked_with(lab, nodes)
+        others = _other_side(
+            lab, nodes[0], rest, [each for each in linked if is_one_whole_cluster or each not in members]
+        )
+        if all(_is_isolated(side, links.sides) for side in sides) and (has_these_sides or not linked):
             lines.append(f"{_names(nodes)}: cut off from {others} already")
             continue
         lab.log.info("Cut %s off from %s", _names(nodes), others, extra={"event": "cut"})
         for side in sides:
             links.cut(side)
         lines.append(f"{_names(nodes)}: cut off from {others}")
-    return lines
+    for side in command_sides:
+        lab.command_links.cut(side)
+    return [*lines, *ways_around(lab, members)] if _linked_with(lab, members) else lines
+
+
+def _sides_of(members: Sequence[Member], each_alone: bool) -> list[list[str]]:
+    names = [member.name for member in members]
+    return [[name] for name in names] if each_alone else [names]
+
+
+def _other_side(lab: Lab, node: Member, rest: Sequence[Member], linked: Sequence[Member]) -> str:
+    """Return in words from whom a node is cut off: the `rest` of its cluster, and those that are `linked` with it."""
+    server = node.server
+    if server.row.plays_faults:
+        return "all clients, lb among them"
+    if not lab.has_peers(node):
+        return _names(linked) or "nobody, because all its links stay on its own side"
+    if len(rest) > 4:
+        peers = f"the rest of {server.group or server.name}"
+    else:
+        peers = _names(rest) or "each other"
+    return f"{peers}, and from {_names(linked)}" if linked else peers
+
+
+def _linked_with(lab: Lab, members: Sequence[Member]) -> list[Member]:
+    return list(dict.fromkeys(other for member in members for other in lab.linked_with(member)))
 
 
 def _is_isolated(names: Sequence[str], sides: Mapping[str, int]) -> bool:
@@ -129,7 +171,12 @@ def slow(lab: Lab, members: Sequence[Member], delay_ms: object) -> list[str]:
     for nodes in clusters:
         lab.log.info("Delayed the links of %s by %d ms each way", _names(nodes), delay_ms, extra={"event": "slowed"})
         nodes[0].links.slow([node.name for node in nodes], delay_ms)
-    return [f"{_names(members)}: {delay_ms} ms of delay each way"]
+    lab.command_links.slow([member.name for member in members], delay_ms)
+    line = f"{_names(members)}: {delay_ms} ms of delay each way"
+    if not (linked := _linked_with(lab, members)):
+        return [line]
+    also = " also" if any(map(lab.has_peers, members)) else ""
+    return [f"{line},{also} on the links with {_names(linked)}", *ways_around(lab, members)]
 
 
 def heal(lab: Lab, members: Sequence[Member]) -> list[str]:
@@ -140,7 +187,7 @@ def heal(lab: Lab, members: Sequence[Member]) -> list[str]:
     _notify_demo_backends(lab, affected, cut=False, slow_ms=0)
     lab.log.info("Healed the links of %s", _names(affected), extra={"event": "healed"})
     for member in affected:
-        member.links.heal([member.name])
+        member.heal()
     return [f"{_names(affected)}: healed"]
 
 
@@ -148,15 +195,30 @@ def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
     """Return the members in a list for each cluster.  Raises Refused if the links of one of them cannot fail."""
     clusters: dict[Links, list[Member]] = {}
     for member in members:
-        server = member.server
-        if not server.row.plays_faults and (not server.row.linked or len(lab.cluster_of(member)) == 1):
-            advice = f"`{mini()} pause {member.name}` makes it silent for its clients"
-            what = "a command of mini.toml" if server.program else "a single node"
-            raise Refused(f"{server.name} is {what}, so it has no links to other nodes.\n{advice}")
-        if not server.row.plays_faults and not member.links.relayed:
-            raise Refused(f"{server.name} was started with --no-relays, so its links cannot fail")
+        if not lab.has_links(member):
+            raise Refused(_why_no_links(lab, member))
         clusters.setdefault(member.links, []).append(member)
     return list(clusters.values())
+
+
+def _why_no_links(lab: Lab, member: Member) -> str:
+    server = member.server
+    written = [name for each in lab.servers.values() if each.program for name in (each.program.links or ())]
+    should_have_links = lab.has_peers(member) or server.name in written or (server.program and server.program.links)
+    if should_have_links:
+        return f"{server.name} was started with --no-relays, so its links cannot fail"
+
+    what = "a command of mini.toml" if server.program else "a single node"
+    lines = [f"{server.name} is {what}, so it has no links to other nodes."]
+    lines.append(f"`{mini()} pause {member.name}` makes it silent for its clients")
+    if server.program:
+        lines.append(
+            f'For faults between it and a server, write `links = ["SERVER"]` in [{server.name}], and restart it'
+        )
+    elif any(each.program for each in lab.servers.values()):
+        advice = f'write `links = ["{server.name}"]` in the command\'s table, and restart that'
+        lines.append(why_no_link(server) or f"For faults between a command and {server.name}, {advice}")
+    return "\n".join(lines)
 
 
 def _notify_demo_backends(lab: Lab, members: Sequence[Member], **changes: Any) -> None:

@@ -39,8 +39,9 @@ def writing(logger: logging.Logger, path: Path) -> Iterator[None]:
 
 
 def older_part(path: Path) -> Path:
-    """Return the file that holds what a log held when it was last emptied."""
-    return path.with_name(f"{path.name}.1")
+    """Return the file that holds what a log held when it was last emptied.  If the log is a link, it lies beside its file."""
+    file = path.resolve() if path.is_symlink() else path
+    return file.with_name(f"{file.name}.1")
 
 
 def limit_sizes(paths: Iterable[Path]) -> None:

@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from lab import finding
-from lab.servers import Server
+from lab.servers import READY, Server
 from tooling import terminal
+from tooling.processes.child import ending
 from tooling.terminal import WIDTH, mini
 
 HEIGHT = 24
@@ -117,7 +118,7 @@ def table_in_terminal(rows: Sequence[Row], data: Path) -> list[str]:
 def first_screen(rows: Sequence[Row], data: Path) -> list[str]:
     """Return lines that pair each server with a command.  If a process has a fault, the table of processes comes first."""
     lines = _named_commands(_with_short_commands(rows, data))
-    if all(state_of(row) == "running" for row in rows):
+    if all(state_of(row) in READY for row in rows):
         return lines
     return [*_processes(rows), "", *lines]
 
@@ -206,7 +207,7 @@ def state_of(row: Row) -> str:
         faults.append("isolated")
     if row.get("slow_ms"):
         faults.append(f"slow by {row['slow_ms']} ms")
-    state = "killed" if row.get("killed") else doing(row).removeprefix("is ")
+    state = "killed" if row.get("killed") else doing(row).removeprefix("is ").removeprefix("has ")
     return ", ".join([state, *faults])
 
 
@@ -214,6 +215,8 @@ def doing(row: Row) -> str:
     """Return words that follow the name of a process, such as "is paused" or "waits for a majority of kafka"."""
     if row.get("left"):
         return "has left its cluster"
+    if row["state"] == "stopped" and (code := row.get("exit_code")) is not None:
+        return f"has exited with {code}" if code >= 0 else f"has ended {ending(code)}"
     return f"waits {row['waits']}" if row.get("waits") else f"is {row['state']}"
 
 

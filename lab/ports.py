@@ -59,6 +59,18 @@ def taken_by_others(ports: Iterable[int], pid: int | None) -> list[int]:
     return [] if own is None else [port for port in ports if port not in own and is_answered(HOST, port)]
 
 
+def dialled_ports(pid: int | None) -> set[int]:
+    """Return the ports of this machine to which a process and its descendants have connections now."""
+    import psutil
+
+    ports = set()
+    with suppress(psutil.Error, OSError):
+        for process in [parent := psutil.Process(pid), *parent.children(recursive=True)]:
+            remote = [each.raddr for each in process.net_connections("tcp") if each.status == "ESTABLISHED"]
+            ports |= {each.port for each in remote if each.ip in (HOST, "::1", f"::ffff:{HOST}")}
+    return ports
+
+
 def _listening_ports(pid: int) -> set[int] | None:
     """Return the ports of a process and its descendants, or None if the system denies access to them."""
     import psutil  # only here, so that `mini ps` does not wait for it

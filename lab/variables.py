@@ -60,8 +60,15 @@ def variables_of(rows: Iterable[Mapping[str, Any]], master: Mapping[str, Any] | 
     }
     for role, prefix in prefixes.items():
         for row in by_role.get(role, ()):
-            found[f"{prefix}_{re.sub(r'[.-]', '_', row['name']).upper()}"] = row["url"]
+            found[f"{prefix}_{_in_capitals(row['name'])}"] = row["url"]
+    for row in by_role.get("command", ()):
+        found[f"PORT_{_in_capitals(row['name'])}"] = str(row["port"])
     return {name: value for name, value in found.items() if value}
+
+
+def _in_capitals(name: str) -> str:
+    """Return the name of a process as a part of a variable's name."""
+    return re.sub(r"[.-]", "_", name).upper()
 
 
 def current_master(rows: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:

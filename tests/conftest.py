@@ -57,6 +57,14 @@ LONG_FILE = re.compile(
 LONGEST_FILE = "tests/chaos/test_planted_bugs.py"
 
 
+@pytest.fixture(scope="session", autouse=True)
+def own_state_folder(tmp_path_factory):
+    """Keep the logs of the labs' commands out of the user's home.  A lab that a test kills would leave them there."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+        yield
+
+
 def pytest_addoption(parser):
     parser.addoption("--reverse-files", action="store_true", help="Run the files in the reverse of their usual order.")
 

@@ -21,6 +21,7 @@ from lab.log_files import new_logger
 from lab.members import Lab, Member
 from lab.starting import Start
 from lab.variables import variables_of
+from tooling.processes.child import ChildError
 from tooling.processes.lb import http_status
 
 START_S = 60.0
@@ -123,9 +124,9 @@ async def running_example(
     servers = [server.resized(cluster_nodes) if server.row.linked else server for server in servers]
     lab = Lab(folder.absolute(), lambda _: None, new_logger(), on_offer=tuple)
     start = Start(lab, lab.say, ports={server.name: 0 for server in servers}, relays=False)
-    with lab.kept_ports:
+    with lab.held:
         try:
-            await start.servers(servers)
+            await start.application(await start.servers(servers), _raise)
             harness = Harness(example, lab)
             await harness.ready(*harness.services)
             timeline.step("the application and its servers are up")
@@ -133,6 +134,10 @@ async def running_example(
         finally:
             for member in lab.members.values():
                 member.child.kill()
+
+
+def _raise(report: str) -> None:
+    raise ChildError(report)
 
 
 def taken_out(pattern: str | None, patterns: Mapping[str, Sequence[Edit]]) -> Sequence[Edit]:

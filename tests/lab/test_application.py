@@ -1,6 +1,5 @@
 """The user's own processes as nodes of the lab, and the balancer with the project's own lb.toml."""
 
-import asyncio
 import json
 import os
 import shutil
@@ -8,7 +7,6 @@ import signal
 import socket
 import subprocess
 import sys
-from dataclasses import replace
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
@@ -19,8 +17,8 @@ from lab import control
 from lab.examples import EXAMPLES, SOURCES, application_of
 from lab.project import ProjectError, read_project
 from lab.servers import with_dependencies
-from lab.supervisor import Supervisor
 from mini_infra.testing import ServerError
+from tests.lab.projects import UP, has_ended
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 
@@ -59,7 +57,6 @@ pool = "web"
 [pools.web]
 backends = ["127.0.0.1:{web-1.port}", "127.0.0.1:{web-2.port}"]
 """
-UP = "up -d --port page=0"
 UP_SHOP = f"{UP} --port redis=0 --port lb=0"
 
 
@@ -79,13 +76,6 @@ def get(url):
         return json.load(response)
 
 
-def has_ended(process):
-    try:
-        return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return True
-
-
 # Reading
 
 
@@ -100,7 +90,20 @@ def has_ended(process):
         ('command = "A=1 b"', "begin with `env`"),
         ('command = "a\\u0000"', "NUL"),
         ('command = "a {reddis.port}"', "do you mean {redis.port}"),
-        ('command = "a {web.port}"', "{web.port} is no port"),
+        ('command = "a {web.port}"', "{web.port} is no port, because [web] has neither {port} nor `port`"),
+        ('command = "a {web-1.port}"\nnodes = 2', "because [web] has neither"),
+        ('command = "a --bind 127.0.0.1:$PORT"', "`$PORT` has no meaning; write {port}"),
+        ('command = "a --workers ${N:-2}"', "`${N` has no meaning"),
+        ('command = "a 2>/dev/null"', "`2>/dev/null` has no meaning"),
+        ('command = "sleep 1; a"', "`;` has no meaning"),
+        ('command = "sleep\\u00a0100"', "it has a no-break space"),
+        ('command = "a {port}"\nonce = true', "cannot have a port"),
+        ('command = "a {db.port}"\nonce = true\n[db]\nkind = "command"\ncommand = "b {port}"', "move [db] above [web]"),
+        ('command = "a"\nlinks = ["reddis"]', "do you mean redis"),
+        ('command = "a"\nlinks = ["web"]', "web has no port"),
+        ('command = "a"\nlinks = ["redis-ha"]', "would go around a relay"),
+        ('command = "a"\nlinks = ["redis-cluster"]', "would go around a relay"),
+        ('command = "a"\nlinks = ["broker"]\n[broker]\nkind = "kafka"', "would go around a relay"),
         ('command = "a localhost:6379"\n[redis]', "write {redis.port}"),
         ('command = "a"\nnodes = 2\n[web-2]\nkind = "redis"', "choose another name"),
         ('command = "a"\n[kafka-2]\nkind = "command"\ncommand = "a"', "choose another name"),
@@ -118,6 +121,13 @@ def test_a_text_is_split_into_words_and_its_quotes_hold(tmp_path):
     (tmp_path / "mini.toml").write_text("""[web]\nkind = "command"\ncommand = "a 'b c' '|' --d='e > f'"\n""")
     (web,) = with_dependencies(["web"], read_project(tmp_path / "mini.toml").servers)
     assert web.program.words == ("a", "b c", "|", "--d=e > f")
+
+
+@pytest.mark.parametrize("word", ["Outer$Inner", "pa$word", "#", "^a.*$", "a->b", "a;b", '"$HOME"', "'$PORT'", r"\;"])
+def test_what_only_resembles_shell_syntax_is_an_argument(tmp_path, word):
+    (tmp_path / "mini.toml").write_text(f'[web]\nkind = "command"\ncommand = {json.dumps(f"a {word}")}\n')
+    (web,) = with_dependencies(["web"], read_project(tmp_path / "mini.toml").servers)
+    assert web.program.words == ("a", word.strip("'\"\\"))
 
 
 @pytest.mark.parametrize(
@@ -245,27 +255,6 @@ def test_a_command_behind_a_shell_finishes_its_shutdown_while_the_servers_still_
     until(Path("waits").exists)
     mini("down")
     assert "has reached redis" in mini("logs worker")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("words", "message"),
-    [
-        (["./absent"], "web cannot be started: ./absent: No such file or directory"),
-        (["sh", "-c", "echo oh dear; exit 2", "{port}"], "web ended with exit code 2\noh dear"),
-        (["sh", "-c", "echo done"], "web ended with exit code 0\ndone"),
-        (["sh", "-c", "echo hm; sleep 600", "{port}"], "web runs, but does not listen on 127.0.0.1:"),
-    ],
-)
-def test_a_command_that_does_not_start_is_named_with_the_end_of_its_log(tmp_path, words, message):
-    (tmp_path / "mini.toml").write_text(f'[web]\nkind = "command"\ncommand = {json.dumps(words)}\n')
-    (web,) = with_dependencies(["web"], read_project(tmp_path / "mini.toml").servers)
-    if "listen" in message:
-        web = replace(web, start_deadline_s=0.2)
-    said = []
-    (tmp_path / "data").mkdir()
-    assert asyncio.run(Supervisor(tmp_path / "data", [web], say=said.append).run()) == 1
-    assert message in "\n".join(said)
 
 
 @pytest.mark.slow

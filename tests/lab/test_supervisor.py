@@ -207,7 +207,7 @@ async def test_from_a_second_terminal_pause_resume_kill_start_stop(tmp_path):
     async with lab(tmp_path) as (supervisor, _):
         member = supervisor.members["redis"]
         first = member.child.pid
-        assert (await asked(tmp_path, "ps"))["servers"] == [member.row()]
+        assert (await asked(tmp_path, "ps"))["servers"] == [member.row() | {"has_links": False, "links": []}]
         assert (await asked(tmp_path, "pause", "redis"))["text"] == "redis: paused; its clients wait"
         assert not await asyncio.to_thread(peers.redis_answers, member.port, timeout_s=0.05)
         assert (await asked(tmp_path, "ps"))["servers"][0]["state"] == "paused"

@@ -35,6 +35,8 @@ from tooling.processes.private_options import hide_options
 
 PORT_TAKEN = 2  # the exit code of our servers if their port is in use
 POLL_S = 0.02
+ASK_S = 0.06
+"""The pause between two questions to a node that starts.  Asking fifteen nodes more often would slow them down."""
 FIRST_EPHEMERAL_PORT = 32_768  # by default, Linux gives clients the ports from this one on
 BELOW_EPHEMERAL_PORTS = range(20_000, FIRST_EPHEMERAL_PORT)
 KERNEL_TRIES = 10
@@ -128,7 +130,7 @@ class Child:
         """The word "running", "paused" or "stopped"."""
         if not self.running:
             return "stopped"
-        return "paused" if self._paused else "running"
+        return "paused" if self._paused or _is_frozen(self.pid) else "running"
 
     def kill(self) -> None:
         """Send SIGKILL, and wait until the child has ended."""
@@ -164,13 +166,17 @@ class Child:
     async def stopped(self, deadline_s: float = 10.0) -> int | None:
         """Stop the child as `stop` does, without blocking the event loop."""
         self.terminate()
-        deadline = time.monotonic() + deadline_s
-        while self.running and time.monotonic() < deadline:  # noqa: ASYNC110  a process sets no event
-            await asyncio.sleep(POLL_S)
+        await self.until_ended(deadline_s)
         if self.running:
             self.kill()
         self._let_go()
         return self.exit_code
+
+    async def until_ended(self, deadline_s: float) -> None:
+        """Wait until the child has ended, or the deadline has passed."""
+        deadline = time.monotonic() + deadline_s
+        while self.running and time.monotonic() < deadline:  # noqa: ASYNC110  a process sets no event
+            await asyncio.sleep(POLL_S)
 
     def wait_ready(self, answers: Callable[[], bool], deadline_s: float = 20.0) -> None:
         """Wait until `answers()` is true.  Raises ChildError if the child ends first or the deadline passes."""
@@ -203,6 +209,23 @@ class Child:
     def _signal(self, number: signal.Signals) -> None:
         if self._process and self._process.poll() is None:  # unreaped, so the pid is still ours
             self._process.send_signal(number)
+
+
+def ending(exit_code: int | None) -> str:
+    """Return words that say how a process ended."""
+    if exit_code is None or exit_code >= 0:
+        return f"exit code {exit_code}"
+    names = {number.value: number.name for number in signal.Signals}
+    return f"by {names.get(-exit_code, f'signal {-exit_code}')}"
+
+
+def _is_frozen(pid: int | None) -> bool:
+    """Return whether the kernel has stopped a process.  Anybody may have sent it SIGSTOP."""
+    import psutil  # only here, so that `mini ps` does not wait for it
+
+    with suppress(psutil.Error):
+        return pid is not None and bool(psutil.Process(pid).status() == psutil.STATUS_STOPPED)
+    return False
 
 
 def our_program(module: str, *words: str) -> list[str]:

@@ -1,9 +1,9 @@
-"""The network between the nodes of one cluster, which can be partitioned and slowed down.
+"""The network between the nodes of one cluster, or from the user's commands to servers.  It can be cut and slowed down.
 
     kv-1 ── relay ──▶ kv-2's port "peer"         Each node has a relay of its own to each port that it dials.
     kv-2 ── relay ──▶ kv-1's port "peer"         So a relay knows both ends of its link.
 
-Clients connect to the nodes directly, and so they reach both sides of a network partition.
+Other clients connect to the nodes directly, and so they reach both sides of a network partition.
 Call all methods on a running event loop.
 """
 
@@ -18,10 +18,17 @@ that this node must dial.  For a node that the cluster cannot have, it returns 0
 
 
 class Links:
-    """The relays between the nodes of a cluster.  If `relayed` is false, nodes dial directly, and no link can fail."""
+    """The relays between some nodes.
 
-    def __init__(self, relayed: bool = True, on_lack_of_files: Callable[[], None] = lambda: None) -> None:
+    relayed      if false, nodes dial directly, and no link can fail
+    of_clients   whether the nodes that dial are clients of those that listen, and not their peers
+    """
+
+    def __init__(
+        self, relayed: bool = True, on_lack_of_files: Callable[[], None] = lambda: None, *, of_clients: bool = False
+    ) -> None:
         self.relayed = relayed
+        self._of_clients = of_clients
         self._on_lack_of_files = on_lack_of_files
         self.sides: dict[str, int] = {}  # the nodes that are isolated; those with the same number reach each other
         self.delays_ms: dict[str, int] = {}
@@ -46,11 +53,22 @@ class Links:
         link = source, target, port_name
         if link not in self._relays:
             relay = Relay(0)
+            relay.is_between_nodes = not self._of_clients
+            relay.source = source
             relay.on_lack_of_files = self._on_lack_of_files
             relay.bind()
             self._relays[link] = relay
             self._adjust(*link)
         return self._relays[link].port
+
+    def has_relay(self, source: str, target: str) -> bool:
+        return any(link[:2] == (source, target) for link in self._relays)
+
+    def is_cut(self, source: str, target: str) -> bool:
+        return self.sides.get(source) != self.sides.get(target) or (source, target) in self._held
+
+    def delay_ms(self, source: str, target: str) -> int:
+        return max(self.delays_ms.get(source, 0), self.delays_ms.get(target, 0))
 
     def forward(self, port: int, node: str, port_name: str) -> None:
         """Lead clients from a further port to the named port of a node.  No network fault touches it.  Raises OSError."""
@@ -110,8 +128,8 @@ class Links:
         """Bring one relay in line with the state of its two nodes."""
         relay = self._relays[source, target, port_name]
         relay.target_port = self._ports.get(target, {}).get(port_name, 0)
-        relay.delay_s = max(self.delays_ms.get(source, 0), self.delays_ms.get(target, 0)) / 1000
-        is_cut = self.sides.get(source) != self.sides.get(target) or (source, target) in self._held
+        relay.delay_s = self.delay_ms(source, target) / 1000
+        is_cut = self.is_cut(source, target)
         relay.hold() if is_cut else relay.release()
         # Across a network partition, nobody can tell a dead node from a living one.
         relay.listen() if target in self._running or (is_cut and relay.target_port) else relay.refuse()

@@ -45,6 +45,7 @@ class Relay:
         self.delay_s = delay_s
         self.port = 0  # the kernel chooses it, unless it is set before the start
         self.is_between_nodes = True  # or else clients connect to it
+        self.source = ""  # the node that was given its port, if only one was
         self.on_lack_of_files: Callable[[], None] = lambda: None
         self.forwarded = self.returned = 0
         self.flowing = asyncio.Event()
