@@ -66,7 +66,7 @@ async def stop(lab: Lab, members: Sequence[Member]) -> list[str]:
 
 
 def stop_waiting(members: Sequence[Member]) -> list[str]:
-    """Keep the commands that wait for a step from starting."""
+    """Keep the commands that wait for others from starting."""
     waiting = [member for member in members if member.awaited]
     for member in waiting:
         member.was_stopped = True

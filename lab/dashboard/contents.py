@@ -10,6 +10,7 @@ SERVERS = ("miniredis", "ratelimit", "lb", "kvstore", "minirabbit", "raft", "min
 BUILDS = [f"learn/builds/{name}.md" for name in ("README", "lb", "redis", "kv", "raft", "kafka")]
 APPLICATION = [
     "docs/guides/your-service.md",
+    "docs/your-processes.md",
     "docs/guides/fixtures.md",
     "docs/testing.md",
     "docs/guides/any-project.md",

@@ -126,6 +126,7 @@ def _pair(recording: Recording, opened: list[tuple[Effect, End]]) -> list[Connec
     """Pair each accept with the last dial of the same two ports.  If none of our processes has dialled, a client has."""
     connections = []
     dialling: dict[tuple[int, ...], Connection] = {}
+    dialled_for: dict[tuple[int, ...], str] = {}  # the command nodes for which a relay has dialled
     for effect, end in opened:
         ports = tuple(effect.numbers[1:3])
         relayed_ports = tuple(effect.numbers[3:])
@@ -134,7 +135,9 @@ def _pair(recording: Recording, opened: list[tuple[Effect, End]]) -> list[Connec
             if connection and not _was_refused(connection.dialler, effect.time):
                 connection.listener = end
             else:
-                connections.append(Connection(End(CLIENT), end, effect.text))
+                connections.append(Connection(End(CLIENT), end, dialled_for.pop(ports, effect.text)))
+        elif effect.text:
+            dialled_for[ports] = effect.text
         elif relayed_ports in dialling:
             dialling[ports] = dialling.pop(relayed_ports)
         else:

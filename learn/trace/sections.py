@@ -12,7 +12,7 @@ from .story import Entry, Story
 
 SHOWN_ALIKE = 2  # further sections of the same shape are folded
 
-Kind = Literal["path", "repeated", "background", "fault"]
+Kind = Literal["path", "repeated", "background", "fault", "start"]
 
 
 @dataclass
@@ -28,8 +28,11 @@ def sections_of(story: Story) -> list[Section]:
     sections: list[Section] = []
     seen: Counter[frozenset[object]] = Counter()
     follows_error = False  # a request that succeeds again is no repetition of those before the error
+    asked_at = _time_of_first_request(story)
     for section in _split(story):
-        if section.kind == "fault":
+        if section.kind == "path" and section.entries[-1].time < asked_at and _is_of_a_command_node(section):
+            section.kind = "start"
+        elif section.kind == "fault":
             seen.clear()
         elif section.kind == "path":
             path = [entry for entry in section.entries if entry.is_on_path]
@@ -43,11 +46,29 @@ def sections_of(story: Story) -> list[Section]:
             is_new = any(turn in story.decisions.first_times for entry in path for turn in entry.turns)
             if seen[shape] > SHOWN_ALIKE and not is_new:
                 section.kind = "repeated"
-        if sections and sections[-1].kind == "repeated" and section.kind in ("repeated", "background"):
+        last_kind = sections[-1].kind if sections else None
+        if last_kind in ("repeated", "start") and section.kind in (last_kind, "background"):
             sections[-1].entries += section.entries
         else:
             sections.append(section)
     return sections
+
+
+def _time_of_first_request(story: Story) -> float:
+    """Return when the traced command first asks for something, or 0 if that cannot be seen.
+
+    What it sends to a command node is not recorded.  So each request of a command node with a port may be its doing.
+    """
+    may_be_asked = {"", *story.recording.node_at.values()}
+    requests = [
+        entry for entry in story.entries if entry.is_on_path and entry.message and entry.message.source == CLIENT
+    ]
+    times = [each.time for each in requests if each.message and each.message.connection.command_node in may_be_asked]
+    return min(times, default=0)
+
+
+def _is_of_a_command_node(section: Section) -> bool:
+    return any(entry.message and entry.message.connection.command_node for entry in section.entries)
 
 
 def _split(story: Story) -> Iterator[Section]:

@@ -83,7 +83,21 @@ def test_the_logs_of_commands_are_whole_and_merged_by_time(mini):
     )
     mini(UP)
     until(lambda: "a question? \n" in mini("logs a"))
-    assert mini("logs a z").split() == ["z", "|", "first", "z", "|", "second", "a", "|", "third", "a", "|", "a", "question?"]
+    assert mini("logs a z").split() == [
+        "z",
+        "|",
+        "first",
+        "z",
+        "|",
+        "second",
+        "a",
+        "|",
+        "third",
+        "a",
+        "|",
+        "a",
+        "question?",
+    ]
 
 
 @pytest.mark.slow

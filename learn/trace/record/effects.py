@@ -23,6 +23,8 @@ WRITTEN_BYTES_MAX = 512
 
 relayed_ports: ContextVar[Sequence[int] | None] = ContextVar("relayed_ports", default=())
 """In a task of a relay: the two ports of the connection that it has accepted, or None if that is a client's."""
+relayed_for: ContextVar[str] = ContextVar("relayed_for", default="")
+"""In a task of a relay: the command node whose link it is.  The server sees only the relay, and could not tell."""
 
 
 def wrap(owner: object, name: str, wrapper: Callable[..., object]) -> None:
@@ -98,7 +100,7 @@ class Sockets:
         finally:  # a socket that does not block raises an error, and goes on connecting
             with suppress(OSError):
                 ports = [_port_of(sock.getsockname()), _port_of(address), *relayed]
-                self._note("dial", numbers=[self._register(sock), *ports], at=began)
+                self._note("dial", relayed_for.get(), [self._register(sock), *ports], at=began)
 
     def _accepted(self, folder: Folder, accepted: tuple[socket.socket, object], listener: socket.socket) -> None:
         sock, address = accepted

@@ -28,7 +28,7 @@ from tooling.processes.links import Links
 from tooling.processes.relays import Relay
 
 from . import effects, node
-from .effects import Sockets, after, relayed_ports, watch_log, wrap
+from .effects import Sockets, after, relayed_for, relayed_ports, watch_log, wrap
 from .folder import Folder
 from .records import SUPERVISOR
 from .steps import Recorder
@@ -93,8 +93,13 @@ def watch_lab(recorder: Recorder) -> None:
     """Note which ports lead to each node, which connections each relay joins, and the state of each node."""
 
     def relay_accepted(_sides: object, relay: Relay, accepted: socket.socket) -> None:
-        with suppress(OSError):  # the dialler has given up
-            relayed_ports.set((accepted.getpeername()[1], relay.port) if relay.is_between_nodes else None)
+        if relay.is_between_nodes:
+            with suppress(OSError):  # the dialler has given up
+                relayed_ports.set((accepted.getpeername()[1], relay.port))
+        elif relay.source:
+            relayed_for.set(relay.source)
+        else:
+            relayed_ports.set(None)
 
     def listed(_rows: object, lab: Lab) -> None:
         for member in lab.members.values():

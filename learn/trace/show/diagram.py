@@ -70,6 +70,8 @@ class Diagram:
         title = self._title_of([entry for entry in section.entries if entry.is_on_path])
         if section.kind == "repeated":
             return Group("More of the same:", rows, detail=title)
+        if section.kind == "start":
+            return Group("Before the first request:", rows, detail=title)
         return Group(title, rows, is_open=True) if len(rows) > 1 else rows[0]
 
     def _kept(self, section: Section) -> list[Entry]:

@@ -63,7 +63,7 @@ class Line:
     answers: list[str] = field(default_factory=list)
 
     @property
-    def is_step(self) -> bool:
+    def is_one_off(self) -> bool:
         return bool(self.text) and not self.text.startswith(("#", "=="))
 
 
@@ -131,7 +131,7 @@ def play(story: Story, world: World) -> Iterator[tuple[Line, list[str]]]:
     clients: dict[str, Client] = {}
     try:
         for line in story.lines:
-            if line.is_step:
+            if line.is_one_off:
                 heard = take_step(names.reveal(line.text), world, vhost, clients)
                 yield line, [names.hide(text, vhost) for text in heard]
     finally:

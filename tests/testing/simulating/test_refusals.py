@@ -9,7 +9,7 @@ import pytest
 from tests.testing.simulating.project import reports_in, run_pytest
 
 PROJECT = """
-import asyncio, os, socket, ssl, subprocess, sys, threading, time
+import asyncio, multiprocessing, os, socket, ssl, subprocess, sys, threading, time
 from socket import getaddrinfo
 import confluent_kafka, pytest, pytest_asyncio, redis
 from mini_infra.testing import simulated
@@ -52,6 +52,10 @@ async def test_tls(sim):
 @once
 async def test_process(sim):
     subprocess.run([sys.executable, "-V"])
+
+@once
+async def test_spawned(sim):
+    multiprocessing.get_context("spawn").Process(target=print).start()
 
 @once
 async def test_sleep(sim):
@@ -129,6 +133,7 @@ def said(tmp_path_factory, listener):
         ("lookup", ["a socket of the machine", "getaddrinfo(*LISTENING)"]),
         ("tls", ["TLS cannot be used", "asyncio.open_connection"]),
         ("process", ["A process cannot be used", "sim.start(name, main)", "subprocess.run"]),
+        ("spawned", ["A process cannot be used", "multiprocessing"]),
         ("sleep", ["Await asyncio.sleep", "time.sleep(1)"]),
         ("in_c", ["Use aiokafka", "confluent_kafka.Producer"]),
         ("asyncpg", ["asyncpg cannot be used", "aiosqlite", "mini_chaos"]),
