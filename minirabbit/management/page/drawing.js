@@ -1,106 +1,102 @@
-// Draws exchanges, bindings and queues: messages go from left to right.
+// Draws the page's pictures: the routing, and line charts.  In the routing, messages go from left to right.
 //
-//   [orders  topic] ──── eu.* ───▶ [europe  3]
+//   [orders  topic] ── eu.* ──▶ [europe  3 ready] ╌╌╌╌▶ [dead  fanout] ─────▶ [dead letters  1 ready]
 //
-// An exchange that other exchanges feed is drawn one column further to the right.  Every text is set as text, never as HTML:
-// names and keys come from anybody who may declare a queue.
+//   a box    {id, kind, name, detail, received, isChosen, choose}; its kind is "exchange" or "queue"
+//   a line   {from, to, kind, keys}; its ends are the ids of boxes, and its kind is "binding" or "dead-letters"
 "use strict";
 
-const SVG = "http://www.w3.org/2000/svg";
-const BOX = { width: 190, height: 38, gap: 14, between: 190 };
-const BOXES_MAX = 60;
-
-function shape(name, attributes = {}, text = "") {
-  const element = document.createElementNS(SVG, name);
-  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
-  element.textContent = text;
-  return element;
-}
+const BOX = { width: 180, height: 40, gap: 16, between: 150 };
+const MARGIN = 16;
 
 const shortened = (text, length) => (text.length > length ? text.slice(0, length - 1) + "…" : text);
 
-// The column of each exchange: one more than that of the exchanges that feed it.  Cycles end at the number of exchanges.
-function columnsOf(exchanges, bindings) {
-  const column = new Map(exchanges.map((exchange) => [exchange.name, 0]));
-  const feeding = bindings.filter((binding) => binding.destination_type === "exchange");
-  for (let round = 0; round < exchanges.length; round++) {
-    let moved = false;
-    for (const { source, destination } of feeding) {
-      const wanted = column.get(source) + 1;
-      if (column.has(destination) && wanted > column.get(destination) && wanted < exchanges.length) {
-        column.set(destination, wanted);
-        moved = true;
-      }
+// Returns the columns, each a list of ids.  A box stands one column to the right of the first box that leads to it.
+function columnsOf(boxes, lines) {
+  const linesFrom = Map.groupBy(lines, (line) => line.from);
+  const columnOf = new Map();
+  const placeFrom = (starts) => {
+    // A queue that nothing leads to leaves the first column to the exchanges.
+    for (const box of starts) columnOf.set(box.id, box.kind === "queue" ? 1 : 0);
+    // This is a breadth-first search, because the loop also visits the entries that it adds.
+    for (const [id, column] of columnOf) {
+      for (const { to } of linesFrom.get(id) ?? []) if (!columnOf.has(to)) columnOf.set(to, column + 1);
     }
-    if (!moved) break;
-  }
-  return column;
+  };
+  const targets = new Set(lines.map((line) => line.to));
+  placeFrom(boxes.filter((box) => !targets.has(box.id)));
+  for (const box of boxes) if (!columnOf.has(box.id)) placeFrom([box]); // a cycle has no beginning of its own
+
+  const columns = [[], []];
+  for (const [id, column] of columnOf) (columns[column] ??= []).push(id);
+  return columns;
 }
 
-// Returns an SVG element.  `choose` is called with the name of an exchange that was clicked.
-function drawing(exchanges, queues, bindings, choose) {
-  const columns = columnsOf(exchanges, bindings);
-  const last = Math.max(0, ...columns.values()) + 1;
-  const positions = new Map();
-  const heights = [];
-  const position = (key, column) => {
-    const row = heights[column] ?? 0;
-    heights[column] = row + 1;
-    positions.set(key, { x: 12 + column * (BOX.width + BOX.between), y: 12 + row * (BOX.height + BOX.gap) });
-  };
-  const shownExchanges = exchanges.slice(0, BOXES_MAX);
-  const shownQueues = queues.slice(0, BOXES_MAX);
-  for (const exchange of shownExchanges) position("e:" + exchange.name, columns.get(exchange.name));
-  for (const queue of shownQueues) position("q:" + queue.name, last);
+// Returns the picture of the routing as an SVG element.
+function drawing(boxes, allLines) {
+  const ids = new Set(boxes.map((box) => box.id));
+  const lines = allLines.filter((line) => ids.has(line.from) && ids.has(line.to));
+  const columns = columnsOf(boxes, lines);
+  const cornerOf = (column, row) => ({ x: MARGIN + column * (BOX.width + BOX.between), y: MARGIN + row * (BOX.height + BOX.gap) });
+  const corners = new Map(columns.flatMap((inColumn, column) => inColumn.map((id, row) => [id, cornerOf(column, row)])));
 
-  const width = 24 + (last + 1) * BOX.width + last * BOX.between;
-  const height = 12 + Math.max(1, ...heights.map((count) => count ?? 0)) * (BOX.height + BOX.gap);
-  const picture = shape("svg", { viewBox: `0 0 ${width} ${height}`, role: "img", "aria-label": "Exchanges, bindings and queues" });
+  // A line that does not go to the right would cross boxes.  So it gets a lane of its own, below all of them.
+  let height = cornerOf(0, Math.max(...columns.map((column) => column.length))).y;
+  const drawnLines = lines.map((line) => {
+    const from = corners.get(line.from);
+    const to = corners.get(line.to);
+    if (from.x < to.x) return drawLine(line, curve(from, to));
+    const lane = height;
+    height += BOX.gap;
+    return drawLine(line, detour(from, to, lane));
+  });
 
-  // The lines first, so that the boxes lie on top.  A fanout exchange does not look at keys.
-  const ways = new Map();
-  const fanouts = new Set(exchanges.filter((exchange) => exchange.type === "fanout").map((exchange) => exchange.name));
-  for (const binding of bindings) {
-    const from = positions.get("e:" + binding.source);
-    const to = positions.get((binding.destination_type === "queue" ? "q:" : "e:") + binding.destination);
-    if (!from || !to) continue;
-    const key = `${from.x},${from.y},${to.x},${to.y}`;
-    if (!ways.has(key)) ways.set(key, { from, to, keys: [] });
-    ways.get(key).keys.push(binding.routing_key || argumentsOf(binding) || (fanouts.has(binding.source) ? "" : "(empty key)"));
-  }
-  for (const { from, to, keys } of ways.values()) {
-    const [x1, y1, x2, y2] = [from.x + BOX.width, from.y + BOX.height / 2, to.x, to.y + BOX.height / 2];
-    const bend = Math.max(40, Math.abs(x2 - x1) / 2);
-    picture.append(shape("path", { d: `M${x1} ${y1} C${x1 + bend} ${y1} ${x2 - bend} ${y2} ${x2} ${y2}` }));
-    const label = keys.length > 2 ? `${keys[0]}, and ${keys.length - 1} more` : keys.join(", ");
-    const text = shape("text", { class: "key", x: x2 - 8, y: y2 - 5, "text-anchor": "end" }, shortened(label, 24));
-    text.append(shape("title", {}, keys.join("\n")));
-    picture.append(text);
-  }
-
-  const box = (name, kind, detail, { x, y }, title) => {
-    const group = shape("g", { class: kind, transform: `translate(${x} ${y})` });
-    group.append(shape("title", {}, title));
-    group.append(shape("rect", { width: BOX.width, height: BOX.height, rx: 6 }));
-    group.append(shape("text", { x: 10, y: 16 }, shortened(name, 25)));
-    group.append(shape("text", { class: "kind", x: 10, y: 31 }, detail));
-    picture.append(group);
-    return group;
-  };
-  for (const exchange of shownExchanges) {
-    const name = exchange.name || "(default exchange)";
-    const group = box(name, "exchange", exchange.type, positions.get("e:" + exchange.name), name);
-    group.addEventListener("click", () => choose(exchange.name));
-  }
-  for (const queue of shownQueues) {
-    const detail = `${queue.messages_ready} ready, ${queue.messages_unacknowledged} unacknowledged`;
-    box(queue.name, "queue", detail, positions.get("q:" + queue.name), queue.name);
-  }
-  return picture;
+  const width = cornerOf(columns.length - 1, 0).x + BOX.width + MARGIN;
+  const drawnBoxes = boxes.map((box) => drawBox(box, corners.get(box.id)));
+  const arrowhead = shape("marker", { id: "arrowhead", viewBox: "0 0 8 8", refX: 8, refY: 4, markerWidth: 7, markerHeight: 7, orient: "auto" },
+    shape("polygon", { points: "0,0 8,4 0,8" }));
+  return shape("svg", { width, height, role: "group", "aria-label": "Exchanges, bindings and queues" }, arrowhead, ...drawnLines, ...drawnBoxes);
 }
 
-const argumentsOf = (binding) =>
-  Object.entries(binding.arguments).map(([name, value]) => `${name}=${JSON.stringify(value)}`).join(", ");
+// Returns the path from the right side of a box to the left side of one in the next column, and the place of its label.
+function curve(from, to) {
+  const startY = from.y + BOX.height / 2;
+  const endY = to.y + BOX.height / 2;
+  const middleX = to.x - BOX.between / 2;
+  // The label is nearer to the end, so that those of two lines that cross do not meet.
+  const label = { x: middleX, y: startY + 0.7 * (endY - startY) };
+  return { path: `M${from.x + BOX.width} ${startY} C${middleX} ${startY} ${middleX} ${endY} ${to.x} ${endY}`, label };
+}
+
+// Returns the same for a path that goes down to the height `lane`, then to the left, and up again.
+function detour(from, to, lane) {
+  const label = { x: from.x + BOX.width / 2, y: lane };
+  const path = `M${from.x + BOX.width} ${from.y + BOX.height / 2} h8 V${lane} H${to.x - 12} V${to.y + BOX.height / 2} H${to.x}`;
+  return { path, label };
+}
+
+function drawLine({ kind, keys }, { path, label }) {
+  const text = keys.length > 2 ? `${keys[0]}, and ${keys.length - 1} more` : keys.join(", ");
+  return shape("g", { class: kind },
+    shape("title", {}, keys.join("\n")),
+    shape("path", { d: path }),
+    shape("text", { class: "key", x: label.x, y: label.y + 4 }, shortened(text, 22)));
+}
+
+function drawBox({ id, kind, name, detail, received, isChosen, choose }, { x, y }) {
+  const onkeydown = (event) => {
+    if (event.key !== "Enter" && event.key !== " ") return;
+    event.preventDefault(); // the space bar would scroll the page
+    choose();
+  };
+  const asButton = { role: "button", tabindex: 0, "aria-expanded": String(isChosen), onclick: choose, onkeydown };
+  return shape("g", { "data-key": id, class: received ? `${kind} reached` : kind, transform: `translate(${x} ${y})`, ...asButton },
+    shape("title", {}, `${kind} ${name}`),
+    shape("rect", { width: BOX.width, height: BOX.height, rx: kind === "exchange" ? 14 : 3 }),
+    shape("text", { x: 10, y: 17 }, shortened(name, received ? 17 : 22)),
+    shape("text", { class: "kind", x: 10, y: 32 }, detail),
+    shape("text", { class: "received", x: BOX.width - 8, y: 17 }, received ? `+${received}` : ""));
+}
 
 // A line chart: `series` is a list of {name, color, values}; all have the same length.
 function chart(series) {

@@ -10,6 +10,7 @@ import pytest
 from aiohttp import ClientSession
 
 from minirabbit.management.lists import PIECE_BYTES
+from minirabbit.management.site import PAGE
 from minirabbit.resources.alarms import Alarms
 from minirabbit.wire.methods import (
     BasicConsume,
@@ -346,7 +347,7 @@ async def test_a_tilde_in_a_name_is_an_escape_only_if_the_query_says_so():
 
 async def test_the_page_loads_nothing_from_elsewhere_and_shows_no_text_as_html():
     async with site() as (_, _, base), ClientSession() as session:
-        for name in ("", "page.js", "page.css", "drawing.js"):
+        for name in ("", *PAGE):
             async with session.get(f"{base}/{name}") as answer:
                 text = await answer.text()
                 assert answer.status == 200 and "default-src 'self'" in answer.headers["Content-Security-Policy"]

@@ -1,0 +1,128 @@
+"""The view Exchanges of minirabbit's page, in which a learner builds a topology and follows a message."""
+
+from tests.page.gestures import async_second_click, changes, watch
+from tests.page.test_rabbit_page import expect, next_refresh, opened_page
+
+
+def box(page, kind, name):
+    return page.locator(f'#drawing [data-key="{kind} {name}"]')
+
+
+async def declare(page, kind, name, choice=None):
+    """Declare an exchange whose type is `choice`, or a queue with that dead-letter exchange."""
+    await page.get_by_role("button", name=f"New {kind}").click()
+    await page.get_by_label("Name", exact=True).fill(name)
+    if choice:
+        await page.locator("#declaration select").select_option(choice)
+    await page.get_by_role("button", name="Declare").click()
+    await expect(page.locator(f"#{kind} h2")).to_contain_text(name)
+
+
+async def bind(page, destination, **fields):
+    await page.get_by_label("Destination").select_option(destination)
+    for label, text in fields.items():
+        await page.locator("#exchange form").first.get_by_label(label).fill(text)
+    await page.get_by_role("button", name="Bind", exact=True).click()
+    await expect(page.locator("#bindings")).to_contain_text(destination)
+
+
+async def publish(page, key):
+    await page.get_by_role("textbox", name="Routing key").fill(key)
+    await page.get_by_role("button", name="Publish").click()
+
+
+async def test_a_learner_builds_a_topology_follows_a_message_and_takes_it_apart():
+    async with opened_page() as (live, _, page):
+        shop = live.broker.virtual_hosts["shop"]
+        await page.click("nav >> text=Exchanges")
+        await page.select_option("#vhost", "shop")
+        await declare(page, "queue", "failed")
+        await declare(page, "exchange", "dead", "fanout")
+        await bind(page, "queue failed")
+        await declare(page, "queue", "europe", "dead")
+        await declare(page, "queue", "<b>paid")
+        await declare(page, "exchange", "orders", "topic")
+        await bind(page, "queue europe", key="eu.*")
+        await bind(page, "queue <b>paid", key="#.paid")
+        await expect(page.locator("#drawing .dead-letters")).to_have_count(1)
+        await expect(page.locator("#drawing")).to_contain_text("eu.*")
+
+        arrivals = page.locator("#arrivals")
+        await publish(page, "eu.paid")
+        await expect(arrivals).to_contain_text(": 1 in <b>paid, 1 in europe.")
+        await publish(page, "eu.new")
+        await expect(arrivals).to_contain_text(": 1 in europe.")
+        await expect(page.locator("#drawing .reached")).to_contain_text(["+1"])
+        await box(page, "queue", "europe").click()
+        await page.click("#queue-reject")
+        await page.click("#ask-yes")
+        await expect(arrivals).to_contain_text(": 1 in europe, 1 in failed.")
+        assert {name: queue.ready_count for name, queue in shop.queues.items()} == {
+            "failed": 1,
+            "europe": 1,
+            "<b>paid": 1,
+        }
+        assert await page.locator("#exchanges b").count() == 0
+
+        await box(page, "exchange", "orders").click()
+        await page.get_by_role("row", name="#.paid").get_by_role("button", name="Unbind").click()
+        await expect(page.locator("#bindings")).not_to_contain_text("paid")
+        await expect(page.locator("#exchange")).to_be_focused()
+        await publish(page, "us.paid")
+        await expect(page.locator("#exchange")).to_contain_text("No queue wanted it")
+        await page.click("#exchange-delete")
+        await page.click("#ask-yes")
+        await expect(box(page, "exchange", "orders")).to_have_count(0)
+        assert "orders" not in shop.routing.exchanges
+
+
+async def test_a_built_in_exchange_is_bound_and_a_cycle_of_dead_letters_is_drawn():
+    async with opened_page() as (live, _, page):
+        host = live.broker.virtual_hosts["/"]
+        await page.click("nav >> text=Exchanges")
+        await declare(page, "queue", "retry", "amq.headers")
+        await page.locator("#built-in").get_by_text("amq.headers").click()
+        await bind(page, "queue retry", Arguments='{"format": "pdf"}')
+        await expect(page.locator("#drawing .key")).to_contain_text(['format="pdf"'])
+        await expect(page.locator("#drawing .dead-letters")).to_have_count(1)
+        await page.get_by_label("Headers, as JSON").fill('{"format": "pdf"}')
+        await publish(page, "")
+        await expect(page.locator("#arrivals")).to_contain_text("1 in retry")
+
+        await page.get_by_role("button", name="Unbind").click()
+        await expect(page.locator("#bindings")).to_contain_text("There are none.")
+        assert list(host.routing.bindings_from(host.routing.exchanges["amq.headers"])) == []
+
+
+async def test_a_box_takes_the_keyboard_and_outlasts_a_redraw_and_a_double_click_acts_once():
+    async with opened_page() as (live, _, page):
+        await page.click("nav >> text=Exchanges")
+        news = box(page, "exchange", "news")
+        await news.focus()
+        live.broker.virtual_hosts["/"].declare_queue(None, "another", durable=True)
+        await next_refresh(page)
+        await expect(news).to_be_focused()
+        await page.keyboard.press("Space")
+        await expect(page.locator("#exchange")).to_be_visible()
+
+        await box(page, "queue", "mails").hover()
+        await page.mouse.down()
+        await next_refresh(page)
+        await page.mouse.up()
+        await expect(page.locator("#queue h2")).to_contain_text("mails")
+
+        await watch(page)
+        await box(page, "exchange", "news").dblclick()
+        await expect(page.locator("#exchange")).to_be_visible()
+
+        # Each second gesture comes after the response to the first.
+        outcome = page.locator("#exchange [role=status]").last
+        await publish(page, "eu.news")
+        await expect(outcome).to_have_text("Published.")
+        await async_second_click(page)
+        await expect(outcome).to_have_text("Published.")
+        assert await changes(page) == 1
+        for _ in range(2):
+            await page.get_by_label("Routing key").press("Enter")
+            await expect(outcome).to_have_text("Published.")
+        assert await changes(page) == 2
