@@ -8,6 +8,7 @@ from tests.lb.test_real_peers import running_site
 from tests.lb.test_server import admin_of
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
+from tests.page.gestures import async_second_click, changes, watch
 from tests.page.test_rabbit_page import expect
 
 SITE = {
@@ -89,6 +90,35 @@ async def test_the_admin_page_drops_an_error_with_its_cause_and_shows_that_a_dra
         await expect(page.locator(".state")).to_have_text("drained")
         origin.stop()
         await expect(page.locator("[data-show=note]")).to_contain_text("down; check:")
+
+
+@on_sockets
+async def test_a_button_of_the_admin_page_acts_once_and_keeps_the_focus(rig):
+    a, b, spare = await rig.several("abs")
+    standby = f"{{ address = {spare.port}, standby = true }}"
+    await rig.start(backends=f"[{b.port}, {standby}]")
+    async with browsing(await admin_of(rig)) as page:
+        await watch(page)
+        failover = page.locator("section header button")
+        await failover.click()
+        await expect(failover).to_have_text("Fail back")
+        await async_second_click(page)
+        assert await changes(page) == 1
+        for _ in range(2):
+            await failover.press("Enter")
+            await expect(failover).to_contain_text("Fail over")
+        assert await changes(page) == 2
+
+        # A new backend appears in the middle of a click.
+        row = page.get_by_role("row").filter(has_text=f":{b.port}")
+        drain = row.get_by_role("button", name="Drain")
+        await drain.hover()
+        await page.mouse.down()
+        await rig.reload(backends=f"[{b.port}, {standby}, {a.port}]")
+        await expect(page.locator("tbody tr")).to_have_count(3)
+        await page.mouse.up()
+        await expect(row.locator(".state")).to_have_text("drained")
+        await expect(drain).to_be_focused()
 
 
 @on_sockets

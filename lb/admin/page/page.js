@@ -1,13 +1,12 @@
-// The page asks for /api/status once a second. Rows are built only when the backends change, so a button keeps its focus.
+// The page asks for /api/status once a second. A pool keeps its section and a backend its row, so no click or focus is lost.
 // Everything from the server is shown through textContent, and so stays text.
 
 const main = document.querySelector("main");
-let layout = "";        // the pools and backends for which the rows were built
 let refusal = "";       // why the last command was refused
 let refusalTimer;       // forgets the refusal, since the page cannot see when its cause has gone
 const REFUSAL_MS = 10000;
 const REFUSED_RELOAD = 422;  // the status reports this refusal itself, until a reload succeeds
-const rates = new Map();  // for each row: its count of requests, when that was read, and the rate until then
+const rates = new WeakMap();  // for each row: its count of requests, when that was read, and the rate until then
 
 function ask(path, method = "GET") {
   // The page's own URL may hold a password, which fetch refuses.
@@ -34,20 +33,16 @@ function copyOf(template) {
   return document.getElementById(template).content.firstElementChild.cloneNode(true);
 }
 
-function build(pools) {
-  rates.clear();
-  main.replaceChildren(...pools.map(pool => {
-    const section = copyOf("pool");
-    section.querySelector("h2").textContent = pool.name;
-    section.querySelector("button").onclick = event => command("pools", pool.name, event.target.value);
-    for (const backend of pool.backends) {
-      const row = section.querySelector("tbody").appendChild(copyOf("backend"));
-      for (const button of row.querySelectorAll("button")) {
-        button.onclick = () => command("pools", pool.name, "backends", backend.address, button.value);
-      }
-    }
-    return section;
-  }));
+// Give `parent` one child for each key, and return them in that order. A key that has no child yet gets a copy of the template.
+function childrenFor(parent, keys, template) {
+  for (const child of [...parent.children]) if (!keys.includes(child.dataset.key)) child.remove();
+  const present = new Map([...parent.children].map(child => [child.dataset.key, child]));
+  return keys.map((key, index) => {
+    const child = present.get(key) ?? copyOf(template);
+    child.dataset.key = key;
+    if (child !== parent.children[index]) parent.insertBefore(child, parent.children[index] ?? null);
+    return child;
+  });
 }
 
 function rateOf(row, requests) {
@@ -70,7 +65,7 @@ function errorOf(backend) {
   return [nameOf(backend.condition), backend.last_failure].filter(Boolean).join("; ");
 }
 
-function showBackend(row, backend) {
+function showBackend(row, pool, backend) {
   const ms = (value, prefix = "") => value === null ? "–" : `${prefix}${value} ms`;
   const role = backend.standby && (backend.serving ? "standby, serving" : "standby");
   const values = {
@@ -83,16 +78,23 @@ function showBackend(row, backend) {
   };
   row.dataset.state = backend.state;
   for (const cell of row.querySelectorAll("[data-show]")) cell.textContent = values[cell.dataset.show].toLocaleString("en");
-  for (const button of row.querySelectorAll("button")) button.disabled = button.dataset.mode === backend.mode;
+  for (const button of row.querySelectorAll("button")) {
+    const isDone = button.dataset.mode === backend.mode;
+    button.ariaDisabled = isDone;  // with `disabled`, the button that was just pressed would lose the focus
+    button.onclick = isDone ? null : () => command("pools", pool.name, "backends", backend.address, button.value);
+  }
 }
 
 function showPool(section, pool) {
+  section.querySelector("h2").textContent = pool.name;
   section.querySelector("[data-show=summary]").textContent =
     `${pool.algorithm.replaceAll("_", " ")} · ${pool.queued} queued · ${pool.retries} retried`;
   const button = section.querySelector("button");
   button.hidden = !pool.backends.some(backend => backend.standby);
   [button.value, button.textContent] = pool.failed_over ? ["failback", "Fail back"] : ["failover", "Fail over to standbys"];
-  pool.backends.forEach((backend, index) => showBackend(section.querySelector("tbody").rows[index], backend));
+  button.onclick = () => command("pools", pool.name, button.value);
+  const rows = childrenFor(section.querySelector("tbody"), pool.backends.map(backend => backend.address), "backend");
+  pool.backends.forEach((backend, index) => showBackend(rows[index], pool, backend));
 }
 
 function showCache(cache) {
@@ -105,10 +107,8 @@ function showCache(cache) {
 
 function show(status) {
   showCache(status.cache);
-  const wanted = JSON.stringify(status.pools.map(pool => [pool.name, pool.backends.map(backend => backend.address)]));
-  if (wanted !== layout) build(status.pools);
-  layout = wanted;
-  status.pools.forEach((pool, index) => showPool(main.children[index], pool));
+  const sections = childrenFor(main, status.pools.map(pool => pool.name), "pool");
+  status.pools.forEach((pool, index) => showPool(sections[index], pool));
   const listeners = status.listeners.map(each => `${each.address} (${each.mode}${each.tls ? ", TLS" : ""})`);
   const counts = table => Object.entries(table).map(([name, count]) => `${count.toLocaleString("en")} × ${name}`).join("; ");
   document.getElementById("listeners").textContent = `Listening on ${listeners.join(", ")}`;
@@ -126,6 +126,19 @@ async function refresh() {
     refusal || (status.reload_error && `The last reload was refused, so the old configuration stays.\n${status.reload_error}`);
   banner.hidden = !banner.textContent;
 }
+
+// "Fail over" turns into "Fail back". So a second Enter within half a second does not count, nor the second click of a double click.
+let enteredAt = -Infinity;  // when the last key was pressed, if it was Enter
+addEventListener("keydown", event => {
+  const isEnter = event.key === "Enter";
+  if (isEnter && (event.repeat || event.timeStamp - enteredAt < 500)) event.preventDefault();
+  enteredAt = isEnter ? event.timeStamp : -Infinity;
+});
+addEventListener("click", event => {
+  if (event.detail < 2 || !event.target.closest("button")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });
 
 document.getElementById("purge").onclick = () => post("api/cache/purge?url=*");
 document.getElementById("reload").onclick = () => command("reload");
