@@ -43,13 +43,26 @@ def test_two_users_talk_while_a_server_and_redis_die(tmp_path):
             assert page.locator("img").count() == 0
         expect(ann.get_by_text("Redis is down")).to_be_hidden()
 
+        # A message that redraws the list of rooms in the middle of a click takes neither the click nor the focus.
+        to_ann = bob.get_by_role("button", name="ann")
+        to_ann.hover()
+        bob.mouse.down()
+        enter(ann, "Message", "Hello again.")
+        expect(bob.locator("bdi")).to_have_count(5)
+        bob.mouse.up()
+        expect(to_ann).to_have_attribute("aria-current", "true")
+        expect(to_ann).to_be_focused()
+
+        # A reload opens the same room.
+        bob.reload()
+        expect(to_ann).to_have_attribute("aria-current", "true")
+
         # A message in another room leaves a reader who has scrolled back where she is.
         enter(ann, "Message", "long " * 190)
         expect(ann.get_by_role("log")).not_to_contain_text("not yet acknowledged")
-        expect(ann.locator("bdi")).to_have_count(5)
+        expect(ann.locator("bdi")).to_have_count(6)
         assert ann.get_by_role("log").evaluate("log => log.scrollTop") > 0
         ann.get_by_role("log").evaluate("log => log.scrollTop = 0")
-        bob.get_by_role("button", name="ann").click()
         enter(bob, "Message", "Only for you.")
         expect(ann.get_by_role("navigation")).to_contain_text("bob ●")
         assert ann.get_by_role("log").evaluate("log => log.scrollTop") == 0
