@@ -3,22 +3,29 @@
 import re
 
 from tests.page.example_lab import example_page
+from tests.page.gestures import changes, second_click, watch
 
 
 def test_submissions_are_judged_while_nodes_are_dead(tmp_path):
     from playwright.sync_api import expect
 
     with example_page("judge", tmp_path) as (page, mini):
-
-        def submit(puzzle, answer):
-            page.get_by_label("Puzzle").select_option(puzzle)
-            page.get_by_label("Answer").fill(answer)
-            page.get_by_role("button", name="Submit").click()
-
         page.get_by_label("Your name").fill("<img src=x>")
-        submit("broken", "2")
-        submit("prime", "97")
-        expect(page.locator("#totals")).to_contain_text("solved: <img src=x> 1")
+
+        # A double click or a second Enter submits once.
+        watch(page)
+        page.get_by_label("Puzzle").select_option("broken")
+        page.get_by_label("Answer").fill("2")
+        page.get_by_role("button", name="Submit").click()
+        expect(page.locator("#totals")).to_contain_text("1 submitted")
+        second_click(page)
+        page.get_by_label("Puzzle").select_option("prime")
+        page.get_by_label("Answer").fill("97")
+        for _ in range(2):
+            page.get_by_label("Answer").press("Enter")
+            expect(page.locator("#totals")).to_contain_text("solved: <img src=x> 1")
+        assert changes(page) == 2
+
         mini("kill", "judge-worker-1", "rabbit-1")
         expect(page.locator("#totals")).to_contain_text("1 dead")
         expect(page.locator("#totals td").filter(has_text=re.compile("submitted|judged"))).to_have_text(

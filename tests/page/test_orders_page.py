@@ -1,6 +1,7 @@
 """The page of the shop, while nodes are killed."""
 
 from tests.page.example_lab import example_page
+from tests.page.gestures import changes, second_click, watch
 
 
 def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
@@ -20,10 +21,13 @@ def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
         assert page.request.post(f"{page.url}orders", data=body, headers={"Idempotency-Key": "1"}).ok
         expect(rows.first).to_contain_text(body["customer"])
 
+        watch(page)
         for saga, commands in ("choreography", 0), ("orchestration", 3):
             order("piano", saga)
             expect(rows.filter(has_text="piano").filter(has_text=saga)).to_contain_text("OrderCancelled")
             expect(rows.first.locator(".command")).to_have_count(commands)
+        second_click(page)
+        assert changes(page) == 2
 
         mini("kill", "orders-stock", "kafka-1")
         order("lamp", "choreography")
@@ -35,7 +39,10 @@ def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
         mini("start", "orders-stock")
         expect(page.locator("#stock")).to_contain_text("lamp191")
 
-        page.get_by_role("button", name="Rebuild").click()
-        expect(status).to_contain_text("emptied")
+        before = changes(page)
+        for _ in range(2):
+            page.get_by_role("button", name="Rebuild").press("Enter")
+            expect(status).to_contain_text("emptied")
+        assert changes(page) == before + 1
         expect(rows.first).to_contain_text("confirmed")
         expect(rows).to_have_count(4)

@@ -1,6 +1,7 @@
 """The shortener's page, while nodes are killed."""
 
 from tests.page.example_lab import example_page
+from tests.page.gestures import changes, second_click, watch
 
 
 def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
@@ -22,17 +23,27 @@ def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
         shorten("https://example.org/" + "x" * 11_000)
         expect(page.get_by_role("alert")).to_have_text("That address is too long.")
 
-        # A double click makes one link, even if the first response has come before the second click.
+        # A double click or a second Enter makes one link, even if the first response has come before it.
+        watch(page)
         shorten("https://example.org/twice")
         expect(newest).to_contain_text("twice")
-        page.mouse.down(click_count=2)
-        page.mouse.up(click_count=2)
+        second_click(page)
+        page.get_by_label("Long address").fill("https://example.org/entered")
+        for _ in range(2):
+            page.get_by_label("Long address").press("Enter")
+            expect(newest).to_contain_text("entered")
+        assert changes(page) == 2
+
+        # An unknown code gets a page, which leads back to the list.
+        assert page.goto(f"{page.url}unknown").status == 404
+        page.get_by_role("link", name="Make a link").click()
+        expect(page.locator("tbody tr")).to_contain_text(["entered", "twice", "img"])
 
         mini("kill", "redis", "kv-1", "shortener-1")
         page.get_by_label("Kind of id").select_option("snowflake")
         shorten(f"{page.url}health")
         expect(newest).to_contain_text("healthshortener-2")
-        expect(page.locator("tbody tr")).to_have_count(3)
+        expect(page.locator("tbody tr")).to_have_count(4)
         page.set_viewport_size({"width": 390, "height": 700})
         assert newest.locator("td").first.evaluate("cell => cell.scrollWidth <= cell.clientWidth")
         with page.expect_popup() as opened:
