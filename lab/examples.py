@@ -74,4 +74,6 @@ def servers_of(name: str, elsewhere: Mapping[str, str] | None = None, sources: P
 
 def application_of(name: str, elsewhere: Mapping[str, str] | None = None) -> list[Server]:
     """Return the command nodes and the balancer of an application.  The lab supplies the servers that they need."""
-    return [server for server in servers_of(name, elsewhere) if server.is_application]
+    own = [server for server in servers_of(name, elsewhere) if server.is_application]
+    # The user has not written this mini.toml.  So its ports are only defaults, and another port needs no warning.
+    return [replace(server, written_ports=frozenset()) for server in own]

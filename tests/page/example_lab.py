@@ -25,6 +25,7 @@ def example_page(name, folder):
         command = our_program("cli.main", *words, f"--data={folder / 'data'}")
         done = subprocess.run(command, cwd=folder, env=environment(), capture_output=True, text=True, timeout=180)
         assert done.returncode == 0, done.stderr
+        assert "mini.toml" not in done.stdout + done.stderr, "the folder has no such file to warn of"
         return done.stdout
 
     servers = [*(server.name for server in servers_of(name)), "page"]
