@@ -25,7 +25,7 @@ APPLICATION = [
 """The pages about a user's own application, each guide before its reference.  They come after those about our servers."""
 PARTS = {
     "Chapters": [FIRST_PAGE, "learn/[1-9]-*.md", "learn/which-one.md"],
-    "Practice": ["learn/nano/README.md", *BUILDS, "learn/questions.md", "examples/README.md"],
+    "Practice": ["learn/nano/README.md", *BUILDS, "learn/questions.md", "examples/README.md", "examples/*/README.md"],
     "Background": ["learn/map.md", "learn/asyncio.md", "GLOSSARY.md"],
     "Guides": ["docs/guides/*.md"],
     "Reference": ["README.md", "docs/*.md", "docs/benchmarks/README.md", "CHANGELOG.md"],

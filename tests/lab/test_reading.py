@@ -96,6 +96,11 @@ def test_a_new_page_is_listed_and_searched_and_the_index_gives_the_order(tmp_pat
     assert [each["link"] for each in search("refused", files) + search("mark", files)] == ["docs/guides/A.md#new"]
 
 
+def test_the_search_covers_the_readmes_of_the_examples():
+    files = {name: path for name, path in FILES.items() if name.startswith("examples/")}
+    assert "examples/shortener/README.md" in {each["link"].partition("#")[0] for each in search("snowflake", files)}
+
+
 def test_our_servers_come_before_a_users_application_in_the_contents_and_in_the_readme():
     contents = [name for part in PARTS for name in pages_of(part, FILES)]
     assert len(contents) == len(set(contents))
