@@ -24,6 +24,12 @@ def changes(page):
     return page.evaluate("window.changes")
 
 
+def click_twice_in_flight(button):
+    """Press a button of a sync page twice, in two single clicks with no response between them.  The mouse stays on it."""
+    button.hover()
+    button.evaluate("button => { button.click(); button.click(); }")
+
+
 def second_click(page):
     """Click where the mouse is, as the second half of a double click.  This needs a sync page."""
     page.mouse.down(click_count=2)

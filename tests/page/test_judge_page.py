@@ -3,7 +3,7 @@
 import re
 
 from tests.page.example_lab import example_page
-from tests.page.gestures import changes, second_click, watch
+from tests.page.gestures import changes, click_twice_in_flight, second_click, watch
 
 
 def test_submissions_are_judged_while_nodes_are_dead(tmp_path):
@@ -16,7 +16,7 @@ def test_submissions_are_judged_while_nodes_are_dead(tmp_path):
         watch(page)
         page.get_by_label("Puzzle").select_option("broken")
         page.get_by_label("Answer").fill("2")
-        page.get_by_role("button", name="Submit").click()
+        click_twice_in_flight(page.get_by_role("button", name="Submit"))
         expect(page.locator("#totals")).to_contain_text("1 submitted")
         second_click(page)
         page.get_by_label("Puzzle").select_option("prime")

@@ -1,7 +1,7 @@
 """The page of the shop, while nodes are killed."""
 
 from tests.page.example_lab import example_page
-from tests.page.gestures import changes, second_click, watch
+from tests.page.gestures import changes, click_twice_in_flight, second_click, watch
 
 
 def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
@@ -13,7 +13,7 @@ def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
         def order(item, saga):
             page.get_by_label("Item").select_option(item)
             page.get_by_label("Saga").select_option(saga)
-            page.get_by_role("button", name="Order", exact=True).click()
+            click_twice_in_flight(page.get_by_role("button", name="Order", exact=True))
             expect(status).to_contain_text("201")
 
         # A customer's name stays text.

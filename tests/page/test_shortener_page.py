@@ -1,7 +1,7 @@
 """The shortener's page, while nodes are killed."""
 
 from tests.page.example_lab import example_page
-from tests.page.gestures import changes, second_click, watch
+from tests.page.gestures import changes, click_twice_in_flight, second_click, watch
 
 
 def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
@@ -12,7 +12,7 @@ def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
 
         def shorten(url):
             page.get_by_label("Long address").fill(url)
-            page.get_by_role("button", name="Shorten").click()
+            click_twice_in_flight(page.get_by_role("button", name="Shorten"))
 
         shorten("https://example.org/?<img src=x onerror=alert(1)>")
         for source in "store", "cache":
