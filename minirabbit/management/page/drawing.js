@@ -40,15 +40,21 @@ function drawing(boxes, allLines) {
   const cornerOf = (column, row) => ({ x: MARGIN + column * (BOX.width + BOX.between), y: MARGIN + row * (BOX.height + BOX.gap) });
   const corners = new Map(columns.flatMap((inColumn, column) => inColumn.map((id, row) => [id, cornerOf(column, row)])));
 
-  // A line that does not go to the right would cross boxes.  So it gets a lane of its own, below all of them.
   let height = cornerOf(0, Math.max(...columns.map((column) => column.length))).y;
+  const linesTo = Map.groupBy(lines, (line) => line.to);
   const drawnLines = lines.map((line) => {
     const from = corners.get(line.from);
     const to = corners.get(line.to);
-    if (from.x < to.x) return drawLine(line, curve(from, to));
+    const start = { x: from.x + BOX.width, y: from.y + BOX.height / 2 };
+    // The lines to one box share its left side, so that each has room for its keys.
+    const sharing = linesTo.get(line.to);
+    const end = { x: to.x, y: to.y + (BOX.height * (sharing.indexOf(line) + 0.5)) / sharing.length };
+    if (start.x < end.x) return drawLine(line, curve(start, end), end);
+
+    // A line that does not go to the right would cross boxes.  So it gets a lane of its own, below all of them.
     const lane = height;
     height += BOX.gap;
-    return drawLine(line, detour(from, to, lane));
+    return drawLine(line, detour(start, end, lane), { x: start.x, y: lane });
   });
 
   const width = cornerOf(columns.length - 1, 0).x + BOX.width + MARGIN;
@@ -58,29 +64,19 @@ function drawing(boxes, allLines) {
   return shape("svg", { width, height, role: "group", "aria-label": "Exchanges, bindings and queues" }, arrowhead, ...drawnLines, ...drawnBoxes);
 }
 
-// Returns the path from the right side of a box to the left side of one in the next column, and the place of its label.
-function curve(from, to) {
-  const startY = from.y + BOX.height / 2;
-  const endY = to.y + BOX.height / 2;
-  const middleX = to.x - BOX.between / 2;
-  // The label is nearer to the end, so that those of two lines that cross do not meet.
-  const label = { x: middleX, y: startY + 0.7 * (endY - startY) };
-  return { path: `M${from.x + BOX.width} ${startY} C${middleX} ${startY} ${middleX} ${endY} ${to.x} ${endY}`, label };
-}
+// Returns a path that bends early, and then runs straight to its end.
+const curve = (start, end) => `M${start.x} ${start.y} C${start.x + 30} ${start.y} ${start.x + 20} ${end.y} ${start.x + 50} ${end.y} H${end.x}`;
 
-// Returns the same for a path that goes down to the height `lane`, then to the left, and up again.
-function detour(from, to, lane) {
-  const label = { x: from.x + BOX.width / 2, y: lane };
-  const path = `M${from.x + BOX.width} ${from.y + BOX.height / 2} h8 V${lane} H${to.x - 12} V${to.y + BOX.height / 2} H${to.x}`;
-  return { path, label };
-}
+// Returns a path that goes down to the height `lane`, then to the left, and up again.
+const detour = (start, end, lane) => `M${start.x} ${start.y} h8 V${lane} H${end.x - 12} V${end.y} H${end.x}`;
 
-function drawLine({ kind, keys }, { path, label }) {
+// Draws a line, with its keys to the left of the point `label`.
+function drawLine({ kind, keys }, path, label) {
   const text = keys.length > 2 ? `${keys[0]}, and ${keys.length - 1} more` : keys.join(", ");
   return shape("g", { class: kind },
     shape("title", {}, keys.join("\n")),
     shape("path", { d: path }),
-    shape("text", { class: "key", x: label.x, y: label.y + 4 }, shortened(text, 22)));
+    shape("text", { class: "key", x: label.x - 20, y: label.y + 4 }, shortened(text, 19)));
 }
 
 function drawBox({ id, kind, name, detail, received, isChosen, choose }, { x, y }) {
