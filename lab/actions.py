@@ -143,7 +143,8 @@ def _other_side(lab: Lab, node: Member, rest: Sequence[Member], linked: Sequence
     if server.row.plays_faults:
         return "all clients, lb among them"
     if not lab.has_peers(node):
-        return _names(linked) or "nobody, because all its links stay on its own side"
+        names = ["each other" if each.server.name == server.name and not rest else each.name for each in linked]
+        return listed(dict.fromkeys(names)) or "nobody, because all its links stay on its own side"
     if len(rest) > 4:
         peers = f"the rest of {server.group or server.name}"
     else:

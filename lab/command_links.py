@@ -9,10 +9,12 @@ with the addresses of the listener on which it was asked.  So each node gets a l
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from lab.members import Lab, Member
 from lab.ports import dialled_ports
+from lab.project import ProjectError
 from lab.servers import Server
 
 
@@ -41,10 +43,10 @@ def _listener_of(node: str) -> str:
 
 def listener_options(lab: Lab, member: Member, free_port: Callable[[], int]) -> list[str]:
     """Return the options that give a broker a listener for each command node that links to it.  Other members need none."""
-    linking = [each for each in lab.servers.values() if each.program and member.server.name in each.program.links]
-    if not (linking and _is_broker(member) and member.links.relayed):
+    nodes = _nodes_that_may_link_to(lab, member.server) if _is_broker(member) and member.links.relayed else []
+    if not nodes:
         return []
-    ports = {node: free_port() for server in linking for node in server.names()}
+    ports = {node: free_port() for node in nodes}
     lab.command_links.place(member.name, member.ports() | {_listener_of(node): port for node, port in ports.items()})
 
     listeners = next(word for word in member.child.command if word.startswith("listeners="))
@@ -56,6 +58,15 @@ def listener_options(lab: Lab, member: Member, free_port: Callable[[], int]) -> 
         advertised += f",COMMAND{number}://127.0.0.1:{relay_port}"
         protocols += f",COMMAND{number}:PLAINTEXT"
     return [word for setting in (listeners, advertised, protocols) for word in ("--override", setting)]
+
+
+def _nodes_that_may_link_to(lab: Lab, target: Server) -> list[str]:
+    """Return the command nodes that link to a server, also those of mini.toml that the lab has not started yet."""
+    commands = [*lab.servers.values()]
+    with suppress(ProjectError):  # a start of one of those will report it
+        commands += lab.on_offer()
+    linking = [each for each in commands if each.program and target.name in each.program.links]
+    return list(dict.fromkeys(node for each in linking for node in each.names()))
 
 
 def lacks_listeners(lab: Lab, command: Server) -> bool:

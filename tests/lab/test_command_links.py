@@ -118,7 +118,8 @@ def test_a_broker_tells_a_linked_node_the_address_of_its_relay(mini):
 
     tables = ["[kafka]\nnodes = 1\n", script("web", NOTE_VARIABLES, links=["kafka"])]
     write(*tables)
-    direct = mini.rows(f"{UP} --port kafka=0")["kafka-1"]["address"]
+    direct = mini.rows(f"{UP} --port kafka=0 kafka")["kafka-1"]["address"]
+    mini("start web")
     relay = variable("web", "KAFKA_BOOTSTRAP_SERVERS")
     assert relay != direct
     assert (advertised(relay), advertised(direct)) == ([relay], [direct])

@@ -30,6 +30,7 @@ def test_each_line_gets_one_stamp_however_the_output_is_cut(pieces):
 
 
 def test_a_line_cannot_command_the_terminal():
+    assert as_text("\x1b[1;31mred\x1b[H", keeps_colours=True) == "\x1b[1;31mred\\x1b[H"
     assert (
         as_text(f"{STAMP} | \x1b[31mred\x1b[0m\tx\x1b]0;title\x07\x1b[2J\r\n") == "red\tx\\x1b]0;title\\x07\\x1b[2J\n"
     )
