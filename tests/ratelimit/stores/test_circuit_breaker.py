@@ -52,6 +52,23 @@ def test_as_many_probes_as_were_wanted_must_succeed():
     assert breaker.state is State.CLOSED
 
 
+def test_probes_that_are_further_apart_than_the_wait_close_it_too():
+    breaker = opened(open_ms=1000, probes=3)
+    states = []
+    for now_ms in (1000, 2500, 4000):
+        outcome(breaker, True, now_ms)
+        states.append(breaker.state)
+    assert states == [State.HALF_OPEN, State.HALF_OPEN, State.CLOSED]
+
+
+def test_a_failed_probe_undoes_the_successful_ones():
+    breaker = opened(open_ms=1000, probes=2)
+    outcome(breaker, True, 1000)
+    outcome(breaker, False, 2500)
+    outcome(breaker, True, 9000)
+    assert breaker.state is State.HALF_OPEN
+
+
 def test_each_failed_probe_doubles_the_wait_up_to_a_bound():
     breaker, now, waits = opened(open_ms=1000, open_ms_max=5000), 0, []
     for _ in range(4):
