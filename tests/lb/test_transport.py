@@ -11,9 +11,11 @@ from unittest.mock import Mock
 import pytest
 
 from lb.l4 import udp_proxy
+from lb.legs import client_leg
 from lb.legs.leg import GIVING_WAY, LAST_BYTES_SECONDS, RESET_ON_CLOSE, Leg
 from lb.legs.tunnel import DESTINATION_IS_SLOW
 from lb.wire import proxy_protocol
+from lb.wire.tls import Tls
 from serving.connection import RELAY_LIMITS
 from tests.certificates import self_signed
 from tests.lb.rig import HOST, Peer, now, ok, on_sockets, request, simulated
@@ -195,6 +197,60 @@ async def test_the_server_name_chooses_a_route_without_decryption_and_a_certific
     with pytest.raises(OSError):
         await rig.connect(outer, **options[0] | {"server_hostname": "other"})
     assert rig.server.shared.refusals == {"no route": 1}
+
+
+def write_and_close(port, options, data):
+    """Send `data` through TLS as a sender of logs does, which never reads."""
+    with socket.create_connection((HOST, port), timeout=30) as plain:
+        with options["ssl"].wrap_socket(plain, server_hostname=options["server_hostname"]) as client:
+            client.sendall(data)
+
+
+@on_sockets
+async def test_a_tls_client_that_only_writes_loses_nothing(rig):
+    sizes = []
+
+    async def count(peer):
+        try:
+            sizes.append(len(await peer.reader.read()))
+        except OSError:
+            sizes.append("reset")
+
+    await rig.origin(script=count)
+    options = trusting(rig)
+    await rig.start(TCP + TLS)
+    for _ in range(3):
+        await asyncio.to_thread(write_and_close, rig.port, options, bytes(2_000_000))
+    await eventually(lambda: len(sizes) == 3)
+    assert sizes == [2_000_000] * 3
+
+
+@pytest.mark.parametrize(("listener", "times"), [(TCP, 1), ("", 0)], ids=["tcp", "http"])
+@on_sockets
+async def test_a_handshake_is_acknowledged_at_once_unless_a_ticket_does_that(rig, monkeypatch, listener, times):
+    acknowledged = []
+    monkeypatch.setattr(client_leg, "acknowledge_at_once", acknowledged.append)
+    await rig.origin()
+    options = trusting(rig)
+    await rig.start(listener + TLS)
+    client = await rig.connect(**options)
+    assert ((await client.ask(request())).status, len(acknowledged)) == (200, times)
+
+
+def test_close_notify_keeps_the_records_that_wait_to_be_decrypted(tmp_path):
+    certificate = self_signed(tmp_path, "a.test")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(certificate)
+    server = Tls(context)
+    client = Tls(ssl.create_default_context(cafile=certificate), "a.test")
+    while not server.established:
+        client.decrypt(server.outgoing.read())
+        server.decrypt(client.outgoing.read())
+
+    records = b"".join(client.encrypt(word) for word in (b"one", b"two", b"three"))
+    assert server.decrypt(records, records_max=1) == b"one"
+    client.decrypt(server.close_notify())
+    assert (client.ended, server.decrypt(b"")) == (True, b"twothree")
 
 
 @on_sockets
