@@ -7,8 +7,8 @@ An Exchange (l7/exchange.py) applies the listener's rules to a request, and logs
 backend after another.  A head is *usual* if its field lines can be passed on unparsed, as its `block` (usual_heads.py).
 
 On a listener that only balances (`Frontend.is_simple`), an Exchange has nothing to decide about a usual request that has
-arrived whole.  So a Shortcut is a Forward that begins without one.  It sends the request on an idle connection, and passes a
-whole, usual response back.  If anything else happens, it makes the Exchange, and the request goes on along the plain path.
+arrived whole.  So a Shortcut is a Forward that begins without one.  It sends the request, and passes a whole, usual response
+back.  If anything else happens, it makes the Exchange, and the request goes on along the plain path.
 """
 
 from math import inf
@@ -20,7 +20,7 @@ from ..dispatch import Dispatch
 from ..frontend import Frontend
 from ..l7.backend_connection import Fault, take_idle
 from ..l7.exchange import Exchange
-from ..l7.forward import RECENT_SECONDS, Forward
+from ..l7.forward import RECENT_SECONDS, Carrier, Forward
 from ..l7.forwarding_fields import Caller
 from ..l7.interfaces import ClientSide, Failure
 from ..retries import is_repeatable
@@ -72,25 +72,30 @@ class Shortcut(Forward):
     # The usual course
 
     def use(self, backend: Backend, now: float) -> None:
-        """Send the request on an idle connection.  Sticky sessions, a PROXY header and a connect need the Exchange."""
+        """Send the request on an idle connection, or else open a new one."""
         if self._has_exchange or self.pool.sessions is not None or self.settings.send_proxy is not None:
-            self.exchange()
+            self.exchange()  # sticky sessions and a PROXY header need it
             Forward.use(self, backend, now)
             return
 
-        head = self._head
-        caller = self.caller
         # The backend may be closing an old connection just now.  A request that cannot be repeated must not risk that.
         used_since = -inf if self.repeatable else now - RECENT_SECONDS
-        connection = take_idle(backend, used_since, caller)
+        connection = take_idle(backend, used_since, self.caller)
         if connection is None:
-            self.exchange()
             self.dial(backend)
+        else:
+            self.connected(connection, now)
+
+    def connected(self, connection: Carrier, now: float) -> None:
+        """Send the request on `connection`, with its field lines as one block."""
+        if self._has_exchange:
+            Forward.connected(self, connection, now)
             return
 
+        head = self._head
         self._connection = connection
         self.sent = True
-        forwarding_lines = caller.block(head, self.frontend)  # such as X-Forwarded-For
+        forwarding_lines = self.caller.block(head, self.frontend)  # such as X-Forwarded-For
         lines = (head.block or b"", forwarding_lines, b"X-Request-Id: ", self._request_id, b"\r\n")
         connection.request_head(self, head, _NO_PARSED_FIELDS, self._body, now, b"".join(lines))
 

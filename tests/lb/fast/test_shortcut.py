@@ -143,6 +143,14 @@ async def test_a_post_does_not_risk_a_connection_that_the_backend_may_be_closing
 
 
 @simulated
+async def test_a_request_on_a_new_connection_takes_the_shortcut_too(rig, taken):
+    a, b = await warm_up(rig, taken)
+    for _ in range(4):
+        await rig.ask("POST", body=b"pay")
+    assert (taken, len(a.peers), len(b.peers)) == (["POST"] * 4, 2, 2)
+
+
+@simulated
 async def test_a_post_that_no_backend_has_seen_goes_to_another_one(rig, taken):
     a, b = await warm_up(rig, taken)
     a.stop()
