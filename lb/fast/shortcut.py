@@ -44,7 +44,7 @@ class Shortcut(Forward):
         self.caller = caller
         self.deadline = now + self.settings.timeouts.total
         self.repeatable = is_repeatable(head.method, len(body))
-        self.sent = False
+        self.sends = 0
         self._connection = None
         self._kept_body = b""  # only a streamed body is kept here for a retry
         self._trailers = None
@@ -94,7 +94,7 @@ class Shortcut(Forward):
 
         head = self._head
         self._connection = connection
-        self.sent = True
+        self.sends += 1
         forwarding_lines = self.caller.block(head, self.frontend)  # such as X-Forwarded-For
         lines = (head.block or b"", forwarding_lines, b"X-Request-Id: ", self._request_id, b"\r\n")
         connection.request_head(self, head, _NO_PARSED_FIELDS, self._body, now, b"".join(lines))

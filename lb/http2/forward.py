@@ -105,6 +105,7 @@ class Http2Forward(Forward):
         """Send a request that was not executed to another backend, or to the same one if its tier has no other."""
         assert self.backend is not None
         self._refusals += 1
+        self.sends -= 1  # the backend has not taken it
         if not self._body_is_kept or self._refusals >= REFUSALS_MAX:
             self.attempt_failed(Failure(503, "the backend has refused the request"), Fault.NOT_THE_BACKEND)
             return
