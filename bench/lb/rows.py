@@ -49,6 +49,7 @@ class Row:
     tls: bool = False
     options: tuple[str, ...] = ()  # for wrk or h2load; "{folder}" stands for the folder of FILES
     http2: bool = False
+    reuse_after_body: bool = False  # only ours has this setting; the others always reuse
 
 
 CONNECTIONS = 64
@@ -80,6 +81,7 @@ ROWS = {
     "varied": Row("small, no two heads alike", "/varied", options=("-s", "{folder}/varied.lua")),
     "browsers": Row("browsers, no two heads alike", "/pages", options=BROWSERS),
     "post": Row("a POST of 200 bytes", options=("-s", "{folder}/post.lua")),
+    "post-reuse": Row("the same, reuse_after_body", options=("-s", "{folder}/post.lua"), reuse_after_body=True),
     "large-post": Row("a POST of 10 KB", options=("-s", "{folder}/large-post.lua")),
     "tls": Row("small responses over TLS", tls=True),
     "http2": Row("small responses over HTTP/2", http2=True),
@@ -108,7 +110,9 @@ def _ours(folder: Path, row: Row, port: int, backends: Sequence[int], algorithm:
         listener += 'cache.size = "64MB"\n'
     if row.http2:
         listener += "http2 = true\n"
-    pool = f'backends = {list(backends)}\nalgorithm = "{algorithm}"\ncheck.path = "/small"'
+    pool = f'backends = {list(backends)}\nalgorithm = "{algorithm}"\ncheck.path = "/small"\n'
+    if row.reuse_after_body:
+        pool += "reuse_after_body = true\n"
     return mini_lb_command(folder, f"[[listeners]]\n{listener}[pools.web]\n{pool}", 0)
 
 
