@@ -219,6 +219,8 @@ def _pool(pool: PoolSettings, backends: Sequence[BackendSettings]) -> Iterator[s
     limits = [limit for limit in (pool.max_requests, pool.max_connections) if limit]
     if limits:
         yield f"A backend serves {min(limits)} at a time; {pool.queue} more may wait for {pool.timeouts.queue:g} s."
+    if pool.reuse_after_body:
+        yield "Connections are shared after a body or a HEAD too, so the backends must read or drop each body."
     if pool.send_proxy:
         yield f"Each connection to a backend begins with a PROXY header ({pool.send_proxy})."
     if pool.tls:

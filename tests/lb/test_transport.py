@@ -201,9 +201,9 @@ async def test_the_server_name_chooses_a_route_without_decryption_and_a_certific
 
 def write_and_close(port, options, data):
     """Send `data` through TLS as a sender of logs does, which never reads."""
-    with socket.create_connection((HOST, port), timeout=30) as plain:
-        with options["ssl"].wrap_socket(plain, server_hostname=options["server_hostname"]) as client:
-            client.sendall(data)
+    plain = socket.create_connection((HOST, port), timeout=30)
+    with options["ssl"].wrap_socket(plain, server_hostname=options["server_hostname"]) as client:
+        client.sendall(data)
 
 
 @on_sockets
