@@ -153,6 +153,30 @@ class Handler:
         detail = problem.detail.format_map(values)
         return problems.problem(problem, self.policy.documentation, retry_after_s, detail)
 
+    # Keys that were stored under another name
+
+    async def peek(self, request: Request) -> Answer | None:
+        """Return the response to a request whose key is taken, or None if the key is free.  Nothing is claimed.
+
+        An application that has changed how it names its users can so find the keys that it has stored before.
+        """
+        key_or_error = self.key(request)
+        if isinstance(key_or_error, Answer):
+            return key_or_error
+        user = await awaited(self.who(request))
+        content = await awaited(self.policy.fingerprint(request))
+        fingerprint = field.fingerprint_of(request, content)
+
+        try:
+            reply = await self.store_client.peek(request, user, key_or_error, fingerprint)
+        except StoreUnavailable:
+            return self._decide_without_store()
+        if reply.verdict == Verdict.TO_EXECUTE:
+            return None
+        response = self.response_to_duplicate(reply)
+        log_if_replayed(request, response)
+        return response
+
     # Shutdown
 
     async def finish(self, seconds: float) -> None:

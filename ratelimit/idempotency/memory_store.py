@@ -58,6 +58,15 @@ class MemoryStore:
                 self._refuse_when_full(takeover, now_ms)
             return self._save(name, record, *states.begin(record, claim, takeover, now_ms), now_ms)
 
+    async def peek(self, name: str, claim: Claim) -> Outcome:
+        """Apply `record.peek`."""
+        with _CHANGING:
+            now_ms = self.now_ms()
+            if self._has_tombstone(name, now_ms):
+                return Outcome(Verdict.ANSWERED)
+            _, outcome = states.peek(self._load(name, now_ms), claim, now_ms)
+            return outcome
+
     async def renew(self, name: str, claim: Claim) -> Outcome:
         """Apply `record.renew`."""
         with _CHANGING:

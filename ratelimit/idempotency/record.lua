@@ -3,6 +3,7 @@
 --   KEYS[1]   the key's record, a hash: state holder fence attempt fingerprint lease_ms until_ms answer
 --   ARGV      act, now_ms ("" takes the server's own clock), ttl_ms, holder, fingerprint, lease_ms, and by act:
 --             begin      takeover ("1" or "0")
+--             peek
 --             renew
 --             complete   fence, attempt, answer
 --             release
@@ -25,6 +26,7 @@ local function text(number)  -- all digits, never an exponent as in 1.7e+12
 end
 
 local function keep(...)
+  if act == 'peek' then return end
   redis.call('HSET', key, ...)
   redis.call('PEXPIRE', key, ttl_ms)
 end
@@ -74,6 +76,8 @@ function acts.begin()
   end
   return acquire(tonumber(stored[3]), tonumber(stored[4]))
 end
+
+acts.peek = acts.begin  -- it has no takeover, and `keep` stores nothing for it
 
 function acts.renew()
   if not held then

@@ -120,6 +120,12 @@ def _acquired(claim: Claim, last_fence: int, last_attempt: int, now_ms: int) -> 
     return record, Outcome(Verdict.TO_EXECUTE, fence, attempt)
 
 
+def peek(record: Record | None, claim: Claim, now_ms: int) -> tuple[Record | None, Outcome]:
+    """Return the outcome that `begin` would have without a takeover, and leave the record as it is."""
+    _, outcome = begin(record, claim, takeover=False, now_ms=now_ms)
+    return record, outcome
+
+
 def renew(record: Record | None, claim: Claim, now_ms: int) -> tuple[Record | None, Outcome]:
     """Restart the lease.  This also works after it has run out, if no other worker has taken over."""
     if not _holds(record, claim):

@@ -57,6 +57,9 @@ class RedisStore:
         """Apply `record.begin` inside Redis."""
         return await self._run_script(b"begin", name, claim, b"1" if takeover else b"0")
 
+    async def peek(self, name: str, claim: Claim) -> Outcome:
+        return await self._run_script(b"peek", name, claim)
+
     async def renew(self, name: str, claim: Claim) -> Outcome:
         return await self._run_script(b"renew", name, claim)
 

@@ -25,6 +25,8 @@ logger = logging.getLogger("ratelimit.idempotency")
 
 POLL_S = 0.01
 """How often `finish` checks whether all outcomes are stored."""
+NOBODY = b""
+"""The holder in the claim of a peek."""
 
 
 class StoreClient:
@@ -48,6 +50,7 @@ class StoreClient:
         self.response_to_duplicate = response_to_duplicate
         self._random = random or SystemRandom()  # its numbers differ in forked workers
         self.in_flight: WeakSet[Execution] = WeakSet()  # the store lacks their outcome, so a shutdown waits for them
+        self._peeks = 0  # those that are under way; a claim may follow each, so a shutdown waits for them too
         self.backlog = Backlog()  # retries the calls that the store has not answered
         consequence = "requests run unprotected" if self.policy.fail_open else "requests with a key are answered 503"
         self.outage = Outage(logger, consequence, _loop_time_ms)  # logs when the store goes down, and when it is back
@@ -105,11 +108,31 @@ class StoreClient:
         record of its own, whose name has one more "+" (redirects.py).
         """
         for _ in range(redirects.HOPS_MAX):
-            follows_redirect = outcome.verdict == Verdict.MISMATCH and redirects.is_redirect(outcome.answer)
-            if not follows_redirect:
+            if not _follows_redirect(outcome):
                 break
             execution.name += "+"
             outcome = await self.store.begin(execution.name, claim, self.policy.takeover)
+        return outcome
+
+    async def peek(self, request: Request, user: bytes, key: bytes, fingerprint: bytes) -> Outcome:
+        """Return the outcome that a claim of the user's key would have, but store nothing.  Raises StoreUnavailable."""
+        name = field.name_of(user, key)
+        claim = Claim(NOBODY, fingerprint, self.policy.lease_ms, field.host_digest_of(request))
+        answers_before = self.outage.answers
+        self._peeks += 1
+        try:
+            outcome = await self.store.peek(name, claim)
+            for _ in range(redirects.HOPS_MAX):
+                if not _follows_redirect(outcome):
+                    break
+                name += "+"
+                outcome = await self.store.peek(name, claim)
+        except StoreUnavailable as error:
+            self._log_store_failure(error, answers_before)
+            raise
+        finally:
+            self._peeks -= 1
+        self.outage.answers += 1
         return outcome
 
     def _log_store_failure(self, error: StoreUnavailable, answers_before: int) -> None:
@@ -121,12 +144,17 @@ class StoreClient:
         """Wait up to `seconds` until the store knows the outcome of every execution."""
         now = asyncio.get_running_loop().time
         deadline = now() + seconds
-        while missing := len(self.in_flight) + len(self.backlog):
+        while missing := len(self.in_flight) + len(self.backlog) + self._peeks:
             if now() >= deadline:
                 text = "The stop gives up on the store, which lacks the outcome of %d idempotency keys"
                 logger.warning(text, missing)
                 return
             await asyncio.sleep(POLL_S)
+
+
+def _follows_redirect(outcome: Outcome) -> bool:
+    """Return whether the key was first used for another request, whose response was a redirect."""
+    return outcome.verdict == Verdict.MISMATCH and redirects.is_redirect(outcome.answer)
 
 
 def _loop_time_ms() -> int:

@@ -70,14 +70,13 @@ def check_one_limit(addresses, what, *request):
     assert [status == 429 for status in statuses] == [False] * 4 + [True] * 2, f"{what} has no common count: {statuses}"
 
 
-def check_one_execution(addresses, path):
-    """Send a request with an idempotency key to one address.  The other must replay the response."""
-    for first, second in (addresses, addresses[::-1]):
-        headers = {"Host": "shop.example", "Authorization": "ann", "Idempotency-Key": f'"{first[1]}"'}
-        executed, replayed = (http(address, "POST", path, b"a book", headers) for address in (first, second))
-        assert (replayed.status, replayed.headers["Location"]) == (201, "/orders/7")
-        assert replayed.body == executed.body, "a request was executed twice"
-        assert http(second, "POST", path, b"a car", headers).status == 422
+def check_one_execution(first, second, path):
+    """Send a request with an idempotency key to the address `first`.  The address `second` must replay the response."""
+    headers = {"Host": "shop.example", "Authorization": "ann", "Idempotency-Key": f'"{first[1]}"'}
+    executed, replayed = (http(address, "POST", path, b"a book", headers) for address in (first, second))
+    assert (replayed.status, replayed.headers["Location"]) == (201, "/orders/7")
+    assert replayed.body == executed.body, "a request was executed twice"
+    assert http(second, "POST", path, b"a car", headers).status == 422
 
 
 def run(old, new, folder):
@@ -88,7 +87,8 @@ def run(old, new, folder):
     applications = [start_application(source, f"{name}-application", folder) for name, source in sources.items()]
     check_one_limit(applications, "a named route", "GET", "/named")
     check_one_limit(applications, "a route", "GET", "/unnamed/7")
-    check_one_execution(applications, "/")
+    for first, second in (applications, applications[::-1]):
+        check_one_execution(first, second, "/")
 
     rules = [RULE.format(number, who, *limit) for (number, limit), who in zip(enumerate(LIMITS), cycle(CALLERS))]
     (folder / "rules.toml").write_text("".join(rules))

@@ -33,6 +33,15 @@ async def test_an_answer_is_kept_for_its_time_and_then_forgotten():
     assert await store.verdict("a") == Verdict.TO_EXECUTE
 
 
+async def test_a_peek_takes_no_key_and_finds_a_record_or_its_tombstone():
+    store = Store(keys=1)
+    assert ((await store.peek("a", CLAIM)).verdict, len(store)) == (Verdict.TO_EXECUTE, 0)
+    await store.consume("a")
+    await store.consume("b")
+    outcomes = [await store.peek(name, CLAIM) for name in "ab"]
+    assert [(each.verdict, each.answer) for each in outcomes] == [(Verdict.ANSWERED, b""), (Verdict.ANSWERED, b"done")]
+
+
 async def test_the_ttl_begins_at_completion():
     store = Store(ttl_ms=60_000)
     await store.begin("a", CLAIM, True)

@@ -77,13 +77,15 @@ async def test_lua_decides_as_python_on_random_traces(redis_port):
             for _ in range(STEPS):
                 now_ms = max(0, now_ms + random.choice((0, 0, 1, 333, 999, 1000, 3000, 10_000, -5000)))
                 claim = next_claim(random, claims)
-                act = random.choice(("begin", "begin", "begin", "renew", "renew", "complete", "release"))
+                act = random.choice(("begin", "begin", "begin", "peek", "renew", "renew", "complete", "release"))
                 answer, takeover = random.randbytes(random.choice((0, 5, 300))), random.random() < 0.8
                 if act == "begin":
                     expected = model.act("begin", claim, takeover, now_ms)
                     outcome = await store.begin(name, claim, takeover)
                     if outcome.verdict == Verdict.TO_EXECUTE:
                         claims.append(claim._replace(fence=outcome.fence, attempt=outcome.attempt))
+                elif act == "peek":
+                    expected, outcome = model.act("peek", claim, now_ms), await store.peek(name, claim)
                 elif act == "renew":
                     expected, outcome = model.act("renew", claim, now_ms), await store.renew(name, claim)
                 elif act == "complete" and random.random() < 0.3:
