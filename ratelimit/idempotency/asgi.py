@@ -1,6 +1,6 @@
 """ASGI middleware that runs an application once for each key, and gives every duplicate the same response.
 
-    app = IdempotencyMiddleware(app, RedisStore(link), who=header("authorization"))
+    app = IdempotencyMiddleware(app, RedisStore(link), who=header("x-api-key"))
 
     receive   the body is read first, since it belongs to the fingerprint, and then given to the application in one piece
     send      the response is held back until it is whole and stored; one that grows too long, or is an event stream, is
