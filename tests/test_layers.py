@@ -69,7 +69,7 @@ SERVING_SEEN_BY = {
 }
 """Files of a server that may use all of `serving`; the others only its clock and its settings, which are handed down."""
 SERVING_SEEN_IN_LB = {"lb/fast/acceptor.py", "lb/legs/leg.py", "lb/frontend.py", "lb/admin/site.py"}
-SERVING_SEEN_IN_LB |= {"lb/l7/backend_connection.py"}
+SERVING_SEEN_IN_LB |= {"lb/l7/backend_connection.py", "lb/legs/client_leg.py"}
 """The balancer's connections, and what they are handed."""
 CONNECTIONS = {
     "minikafka/network/client_connection.py",
