@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from chaos.frame import cancel
+from lab.traffic.bystanders import Bystanders
 from lab.traffic.catalog import CLIENTS, all_experiments, all_settings, client_of
 from lab.traffic.client import Row
 from lab.traffic.experiments import Experiment
@@ -88,8 +89,10 @@ class Traffic:
             "servers": {server: flow.status() for server, flow in self._flows.items()},
             "knobs": [setting_status(setting, self._settings) for setting in all_settings().values()],
             "loops": [
-                experiment_status(experiment, self._results, self._unfinished, self._obstacle_of(experiment))
-                for experiment in all_experiments().values()
+                experiment_status(
+                    each, self._results, self._unfinished, self._obstacle_of(each), not self._lack_of(each)
+                )
+                for each in all_experiments().values()
             ],
             "round": self._round and self._round.status(),
             "round_is_latest": self._round_is_latest(),
@@ -207,7 +210,7 @@ class Traffic:
         flow = self._round_flow(chosen.setting.server, replace(chosen.workload, kept=KEPT_IN_ROUND))
         flow.settings = valid_values({chosen.setting.name: value}, [chosen.setting])
         harness = Harness(flow, partial(self._watched, chosen.setting.server), self._act, self._data, self._log)
-        self._round = Round(chosen, value, harness)
+        self._round = Round(chosen, value, harness, Bystanders(self._rows, self._act))
         self._has_sent_since_round = False
 
     async def cancel(self) -> None:
@@ -219,16 +222,25 @@ class Traffic:
     def _obstacle_of(self, experiment: Experiment) -> str:
         """Return why a round of an experiment cannot begin now, or "" if it can."""
         setting = experiment.setting
+        if lack := self._lack_of(experiment):
+            return lack
         if self._round and self._round.is_running:
             return f"a round of {self._round.experiment.name} runs"
-        if not self._nodes(setting.server):
-            return f"{setting.server} is not in this lab"
-        for server, needed in experiment.nodes_min.items():
-            if (present := len(self._nodes(server))) < needed:
-                return f"it needs {needed} nodes of {server}, and this lab has {present}"
         if setting.whole_server and setting.name in self._settings:
             return f"the traffic has changed the setting {setting.name} for the whole server"
         return active_fault(self._watched(setting.server))
+
+    def _lack_of(self, experiment: Experiment) -> str:
+        """Return which server or nodes the lab lacks for an experiment, or "" if it has all."""
+        if not self._nodes(experiment.setting.server):
+            return f"{experiment.setting.server} is not in this lab"
+        for server, needed in experiment.nodes_min.items():
+            present = len(self._nodes(server))
+            if server == "demo" and not present:  # whoever has only backends of their own has never met that name
+                return "it breaks mini's sample backends, and this lab has none"
+            if present < needed:
+                return f"it needs {needed} nodes of {server}, and this lab has {present}"
+        return ""
 
     def _keep_result(self) -> None:
         """Record how the last round has ended.  Only a new result replaces an earlier one."""

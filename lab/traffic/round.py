@@ -3,7 +3,7 @@
     prepare ── fault ── restore ── settle ── read ── done
        └─────────┴─────────┴─────────┴────────┴───── cancelled, or failed
 
-However a round ends, it restores all nodes and the setting.
+However a round ends, it restores all nodes and the setting, and then the user's commands that have died meanwhile.
 """
 
 import asyncio
@@ -11,6 +11,7 @@ import time
 from typing import Any
 
 from chaos.frame import cancel
+from lab.traffic.bystanders import Bystanders
 from lab.traffic.experiments import Experiment
 from lab.traffic.flow import reason
 from lab.traffic.harness import ASK_S, Harness, Spoiled
@@ -24,10 +25,11 @@ CALM_ORDERS = 10
 class Round:
     """A round that begins at once, in a task of its own.  `result` is None unless it has ended in the phase "done"."""
 
-    def __init__(self, experiment: Experiment, value: str, harness: Harness) -> None:
+    def __init__(self, experiment: Experiment, value: str, harness: Harness, bystanders: Bystanders) -> None:
         self.experiment = experiment
         self.value = value
         self._harness = harness
+        self._bystanders = bystanders
         self._flow = harness.flow
         self.result: dict[str, Any] | None = None
         self._phase = "prepare"
@@ -78,6 +80,13 @@ class Round:
             text += f"  Not all nodes are restored: {spoiled}."
         if why := await self._flow.restore_settings():
             text += f"  The setting could not be restored: {why}."
+
+        # The commands come last, because they need the servers.
+        commands = "" if self._harness.is_over else await self._bystanders.restore()
+        if commands:
+            text += f"  {commands}"
+        if result:
+            result |= {"text": text, "commands": commands}
         self._phase, self._harness.doing, self.result, self._ended = phase, text, result, time.time()
 
     async def _watch(self) -> dict[str, Any] | None:

@@ -41,8 +41,10 @@ The status:
              also         null, or a second measure and its unit
              setting, whole_server    as in its SETTING
              obstacle     why no round can begin now, or ""
+             fits         whether the lab has the servers and nodes that it needs
              results      for each value that has one: {value, text, time, fault_from, fault_to, acknowledged,
-                          failed, lost, doubled, rate, lost_at, longest_outage_s, also, units, snapshots, marked}.
+                          failed, lost, doubled, rate, lost_at, longest_outage_s, also, units, snapshots, marked,
+                          commands}.  `commands` names the user's commands that have died in the round, or is "".
                           `value` and `also` are the measured numbers, and `units` the words that follow them.
                           `snapshots` has a list of HOLDER for before, during and after.  `marked` is like `copies`,
                           for the orders that `value` counts
@@ -85,7 +87,9 @@ def setting_status(setting: Setting, values: Mapping[str, str]) -> dict[str, Any
     }
 
 
-def experiment_status(experiment: Experiment, results: Results, unfinished: Results, obstacle: str) -> dict[str, Any]:
+def experiment_status(
+    experiment: Experiment, results: Results, unfinished: Results, obstacle: str, fits: bool = False
+) -> dict[str, Any]:
     """Return an experiment and its results as plain JSON data."""
     own = {value: results[experiment.name, value] for value in experiment.values if (experiment.name, value) in results}
     measured = [result["value"] for result in own.values()]
@@ -107,6 +111,7 @@ def experiment_status(experiment: Experiment, results: Results, unfinished: Resu
         "legend": experiment.legend,
         "also": experiment.also,
         "obstacle": obstacle,
+        "fits": fits,
         "results": own,
         "unfinished": {value: each for (name, value), each in unfinished.items() if name == experiment.name},
         "as_promised": measured[0] > measured[1] if len(measured) == 2 else None,

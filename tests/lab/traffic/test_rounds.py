@@ -186,6 +186,33 @@ def test_a_round_notices_a_fault_while_it_starts_another_node(tmp_path, is_cance
     assert words in in_toy_lab(tmp_path, story, inject_every_fault)
 
 
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_round_starts_the_commands_that_have_died_in_it_and_names_those_that_stay_dead(tmp_path, is_cancelled):
+    crashed = {"state": "stopped", "pid": None, "exit_code": 1}
+
+    async def story(lab):
+        names = ("worker", "mailer", "killed", "step", "earlier")
+        own = {name: lab.rows[0] | {"name": name, "server": name, "role": "command"} for name in names}
+        lab.rows += own.values()
+        lab.broken.add("mailer")
+        own["earlier"] |= crashed
+        await lab.begin("fast")
+        await lab.until("fault")
+        own["worker"] |= crashed
+        own["mailer"] |= crashed
+        own["step"] |= {"state": "done", "pid": None, "exit_code": 0}
+        await lab.act("kill", "killed")
+        if is_cancelled:
+            await lab.traffic.act("cancel")
+        await lab.until("done", "cancelled")
+        (experiment,) = lab.traffic.status()["loops"]
+        return experiment["unfinished" if is_cancelled else "results"]["fast"]["text"], lab.actions[-2:]
+
+    text, actions = in_toy_lab(tmp_path, story)
+    assert actions == ["heal toy-1", "start worker mailer"]
+    assert text.endswith("and started again: worker.  Ended during the round, and could not be started again: mailer.")
+
+
 def test_a_lab_that_ends_in_a_round_puts_the_setting_back_and_waits_for_no_node(tmp_path):
     async def story(lab):
         await lab.begin("safe")

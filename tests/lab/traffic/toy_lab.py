@@ -31,6 +31,7 @@ class ToyLab:
 
     orders    the copies of each order, for each name of the traffic
     asked     the actions that the lab has carried out
+    broken    the names of the nodes on which no action has an effect
     errors    for a method of the client, the error that it raises
     """
 
@@ -38,6 +39,7 @@ class ToyLab:
         healthy = {"server": "toy", "state": "running", **WITHOUT_FAULTS}
         self.rows = [{"name": f"toy-{number}", "pid": number, **healthy} for number in (1, 2)]
         self.orders, self.actions, self.errors, self.care = {}, [], {}, "fast"
+        self.broken = set()
         self.is_ending, self.start_s = False, 0
         self.traffic = Traffic(folder, lambda: self.rows, act=self.act)
 
@@ -50,11 +52,12 @@ class ToyLab:
             "heal": {"cut": False, "side": 0},
             "pause": {"state": "paused"},
             "resume": {"state": "running"},
-            "kill": {"state": "stopped", "pid": None},
+            "kill": {"state": "stopped", "pid": None, "exit_code": None},
             "start": {"state": "running", "pid": 100 + len(self.actions)},
         }
         for row in self.rows:
-            row |= changes[action] if row["name"] in names.split() else {}
+            if row["name"] in names.split() and row["name"] not in self.broken:
+                row |= changes[action]
         if action == "start":
             await asyncio.sleep(self.start_s)
         self.traffic.notice_faults()
