@@ -2,8 +2,12 @@
 //
 // The page draws everything again when data arrives.  `render` changes only what differs, so the focus, a scroll
 // position and a running transition all survive.  A string always becomes a text node, and never markup.
+//
+// A page that changes by itself must also take care of its user's presses.  The end of this file does that for all pages.
 
 const SVG = "http://www.w3.org/2000/svg";
+const DOUBLE_PRESS_MS = 500;
+const HOLD_MS_MAX = 3000;
 
 /** Describe an element: h("button.primary", {onclick}, "Start").  A `key` names a child that may change its place. */
 export function h(selector, attributes = {}, ...children) {
@@ -14,6 +18,25 @@ export function h(selector, attributes = {}, ...children) {
 
 /** Make the children of `parent` match `children`, which may hold nested arrays.  Null and false are left out. */
 export function render(parent, ...children) {
+  const focused = document.activeElement;
+  const ancestors = [];
+  for (let each = focused; each; each = each.parentElement) ancestors.push(each);
+  patch(parent, children);
+  if (document.activeElement === focused) return;
+
+  // The focused element was moved or removed.  The focus goes to the element with its key, or else to what is left around it.
+  const key = focused.described?.key;
+  const twin = key && [...parent.querySelectorAll(focused.localName)].find((each) => each.described?.key === key && each.tabIndex >= 0);
+  focusOn(twin || ancestors.find((each) => each.isConnected), { preventScroll: true });
+}
+
+/** Give the focus to an element, even to one at which the Tab key does not stop. */
+export function focusOn(element, options) {
+  if (element.tabIndex < 0) element.tabIndex = -1; // only with the attribute can it take the focus
+  element.focus(options);
+}
+
+function patch(parent, children) {
   const unused = new Map([...parent.childNodes].map((node) => [node.key, node]));
   const counts = new Map();
 
@@ -58,7 +81,7 @@ function update(node, child) {
     else node.setAttribute(name, value);
   }
   node.described = child.attributes;
-  render(node, child.children);
+  patch(node, child.children);
 }
 
 /** Return a number as people read it: 1,234 or 1.2M.  An unknown number is null or NaN, and is written as "?". */
@@ -68,3 +91,37 @@ export function count(number) {
 }
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
+
+// Presses
+
+let release = Promise.withResolvers();
+release.resolve();
+let lastKey = null;
+
+/** Wait until no button of the mouse is down.  A click is lost if its element moves between the press and the release. */
+export function pointerIsUp() {
+  return release.promise;
+}
+
+addEventListener("pointerdown", () => {
+  lastKey = null;
+  release = Promise.withResolvers();
+  setTimeout(release.resolve, HOLD_MS_MAX); // a menu takes the release for itself, and the page must not stand still
+});
+// The click comes right after the release, and the timer lets it go first.
+for (const kind of ["pointerup", "pointercancel"]) addEventListener(kind, () => setTimeout(release.resolve));
+
+// The first half of a double press can turn "Pause" into "Resume", or bring another button there.  So the second is dropped.
+function drop(event) {
+  event.preventDefault();
+  event.stopImmediatePropagation();
+}
+
+addEventListener("click", (click) => click.detail > 1 && drop(click), { capture: true });
+
+addEventListener("keydown", (event) => {
+  const isPress = event.key === "Enter" || (event.key === " " && event.target.matches("button, summary, [role=button]"));
+  const isAgain = event.repeat || (event.key === lastKey?.key && event.timeStamp - lastKey.timeStamp < DOUBLE_PRESS_MS);
+  lastKey = event;
+  if (isPress && isAgain) drop(event);
+}, { capture: true });

@@ -1,6 +1,6 @@
 // The book's search, its theme button, and the mark on the current section in the contents.
 
-import { h, render } from "./dom.js";
+import { h, pointerIsUp, render } from "./dom.js";
 import { switchTheme } from "./theme.js";
 
 const one = (selector) => document.querySelector(selector);
@@ -11,7 +11,7 @@ let typing;
 let answered = ""; // the query whose results are shown
 
 function result({ link, page, heading, excerpt }) {
-  return h("a", { href: import.meta.resolve(`./read/${link}`) },
+  return h("a", { key: link, href: import.meta.resolve(`./read/${link}`) },
     h("b", {}, heading), h("small", {}, page),
     h("span", {}, excerpt.map((piece, index) => (index % 2 ? h("mark", {}, piece) : piece))));
 }
@@ -23,6 +23,7 @@ async function search() {
     .then((response) => response.json())
     .then((found) => (found.length ? found.map(result) : h("p", {}, `Nothing was found for “${query}”.`)))
     .catch(() => h("p", {}, "The search has failed. Is the book's server still running?"));
+  await pointerIsUp();
   if (query !== field.value) return;
   render(results, query && shown);
   answered = query;
@@ -71,6 +72,16 @@ one(".theme").onclick = switchTheme;
 addEventListener("keydown", (event) => event.key === "/" && !dialog.open && openSearch(event));
 addEventListener("scroll", markSection);
 contents.scrollTop = (one("[aria-current=page]")?.offsetTop ?? 0) - innerHeight / 3;
+
+// Each line number of a source file links to its line.  Tab stops at only one of them, and the arrow keys lead to the others.
+const numbers = [...document.querySelectorAll(".source a")];
+(numbers.find((number) => number.hash === location.hash) ?? numbers[0])?.removeAttribute("tabindex");
+one(".source")?.addEventListener("keydown", (event) => {
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  if (!step || !numbers.includes(event.target)) return;
+  event.preventDefault();
+  numbers[numbers.indexOf(event.target) + step]?.focus();
+});
 
 // A code block, a table or a picture that is too wide can get the focus, so that the arrow keys scroll it.
 const widths = new ResizeObserver((changes) => {
