@@ -25,7 +25,7 @@ from typing import Any
 
 from lab.dashboard.address import Act
 from lab.dashboard.readers import READERS, Row
-from lab.events import SUPERVISOR, Logs
+from lab.events import SUPERVISOR, Event, Logs
 from lab.overview import data_flag
 from tooling.terminal import mini
 
@@ -66,8 +66,16 @@ class Story:
             for event in self._logs.new_events():
                 if event.time >= self._since:
                     self._count += 1
-                    self._events.append(event._asdict() | {"number": self._count, "fault": event.node == SUPERVISOR})
+                    self._events.append(_event_as_drawn(event) | {"number": self._count})
             return [event for event in self._events if event["number"] > number]
+
+
+def _event_as_drawn(event: Event) -> dict[str, Any]:
+    """Return an event as the timeline takes it.  All that the supervisor logs counts as a fault, or as the end of one."""
+    is_fault = event.node == SUPERVISOR
+    if is_fault and event.kind in ("ended", "done"):
+        event = event._replace(source="")  # the supervisor has only noticed it, and the cause is in the node's own log
+    return event._asdict() | {"fault": is_fault}
 
 
 def message(kind: str, content: Any) -> bytes:
@@ -94,12 +102,13 @@ class Feed:
         last_event = 0
         async with asyncio.TaskGroup() as tasks:
             while True:
-                await self._send_if_new("clock", int(time.time()))
                 answer = await self._act("ps", "")
                 self._rows = [_as_drawn(row) for row in answer["servers"]]
                 await self._send_if_new("exercise", answer.get("exercise"))
                 servers = {row["name"]: row["server"] for row in self._rows}
                 await self._send_if_new("nodes", self._rows)
+                # The clock makes a grey page look live again, so the present nodes go before it.
+                await self._send_if_new("clock", int(time.time()))
                 self._traffic = (await self._act("traffic", "status"))["traffic"]
                 await self._send_if_new("traffic", self._traffic)
                 if events := await self._story.after(last_event):

@@ -19,6 +19,7 @@ def test_the_report_is_drawn_from_one_file_and_its_texts_stay_text(monkeypatch, 
         assert page.inner_text("strong") == "✕ A guarantee was violated"
         assert page.inner_text(".violations") == MARKUP
         assert page.inner_text(".events").count(MARKUP) == 2
+        assert page.locator(".events [title]").count() == 0  # the keyboard could not reach a tooltip
         assert page.locator(".faults line").count() == 1
         assert (page.title(), requests, errors) == ("redis-kill9: broken", [file.as_uri()], [])
         assert violations(page) == []

@@ -1,7 +1,7 @@
 // The buttons that break and restore nodes.  Each shows the command that does the same in a terminal.
 
 import { h } from "./dom.js";
-import { act, commandOf, lab, nodesOf, wordsOf } from "./lab.js";
+import { act, commandOf, lab, wordsOf } from "./lab.js";
 import { conditionOf } from "./nodes.js";
 
 export const SLOW_MS = 200;
@@ -27,8 +27,8 @@ export function nodeButtons() {
   const nodes = lab.nodes.filter((node) => lab.selected.includes(node.name));
   const name = nodes.map((node) => node.name).join(" ") || "NODE";
   const all = (test) => nodes.length > 0 && nodes.every(test);
-  const alive = all((node) => node.state !== "stopped");
-  const linked = all((node) => node.role !== "command" && nodesOf(node.server).length > 1); // only a cluster has links
+  const alive = all((node) => node.pid !== null);
+  const linked = all((node) => node.has_links);
   const button = (word, enabled, more) => commandButton(word, { do: word.toLowerCase(), name, ...more }, enabled);
   const details = nodes.length > 1 ? nodes.map((node) => conditionOf(node).words).join(", ")
     : nodes.length ? conditionOf(nodes[0]).words + (nodes[0].port ? ` · port ${nodes[0].port}` : "") : "Shift adds another";
@@ -38,7 +38,7 @@ export function nodeButtons() {
     button(all((node) => node.state === "paused") ? "Resume" : "Pause", alive),
     all((node) => node.cut) ? button("Heal", true) : button("Partition", linked, { do: "cut" }),
     all((node) => node.slow_ms) ? button("Heal", true) : button("Slow", linked, { delay_ms: SLOW_MS }),
-    button("Start", all((node) => node.state === "stopped")));
+    button("Start", all((node) => node.state === "stopped" || node.state === "done")));
 }
 
 /** Describe the button that ends every fault.  A round that is cancelled restores its nodes itself. */

@@ -8,5 +8,5 @@ export function exerciseSign() {
   if (!lab.exercise) return null;
   const { name, file, calls } = lab.exercise;
   const title = `The servers run on ${file}. A node reads that file again when it starts.`;
-  return h("p.exercise", { title }, "Your rule ", h("b", {}, name), `: ${count(calls)} ${calls === 1 ? "call" : "calls"}`);
+  return h("p.exercise", { title, tabindex: 0 }, "Your rule ", h("b", {}, name), `: ${count(calls)} ${calls === 1 ? "call" : "calls"}`);
 }

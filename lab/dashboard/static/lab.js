@@ -79,7 +79,12 @@ export function listen() {
   feed?.close();
   clearTimeout(reconnecting);
   clearTimeout(silence);
-  if (document.hidden) return;
+  if (document.hidden) {
+    // The page may come back at any time, and the lab may have changed or ended by then.
+    for (const reading of Object.values(lab.readings)) reading.old = true;
+    change({ feedError: "This picture is from before the tab was hidden. Waiting for the lab …" });
+    return;
+  }
   expectHeartbeat();
   feed = new EventSource(`feed?${new URLSearchParams({ view: lab.view, about: lab.about[lab.view] ?? "" })}`);
   for (const [kind, receive] of Object.entries(RECEIVERS)) {

@@ -2,11 +2,13 @@
 
 import { h } from "./dom.js";
 import { change, lab } from "./lab.js";
-import { at, label, onCircle } from "./shapes.js";
+import { at, label, lettersIn, onCircle } from "./shapes.js";
 
 const SHAPES = {
   running: "M-4.5 .5l3 3l6 -7",
   killed: "M-4 -4l8 8M4 -4l-8 8",
+  exited: "M0 -5v6M0 5h0",
+  done: "M-4.5 .5l3 3l6 -7",
   stopped: "M-3.5 -3.5h7v7h-7z",
   paused: "M-2.5 -4v8M2.5 -4v8",
   starting: "M-5 0h0M0 0h0M5 0h0",
@@ -15,8 +17,15 @@ const SHAPES = {
   slow: "M-4 -5h8l-8 10h8z",
 };
 
+/** Return whether the process of a node has ended by itself, and not as a step that is done. */
+export function hasExited(node) {
+  return node.state === "stopped" && Number.isInteger(node.exit_code);
+}
+
 /** Return the shape and the words for a row of `mini ps`. */
 export function conditionOf(node) {
+  if (hasExited(node)) return { shape: "exited", words: node.exit_code < 0 ? `got signal ${-node.exit_code}` : `exited with ${node.exit_code}` };
+  if (node.waits && node.pid === null) return { shape: "starting", words: `waits ${node.waits}` };
   const shape = node.state === "stopped" && node.killed ? "killed" : node.state;
   if (shape !== "running") return { shape, words: shape };
   if (node.cut) return { shape: "cut", words: "isolated" };
@@ -38,8 +47,9 @@ export function icon({ shape, words }) {
  * `role` stands under the name of a healthy node, `leads` fills the node, and `side` is where its name stands.
  * `hue` is the class of a colour, for a picture that tells the nodes apart by colours.
  * `terse` is for a node with little room.  It cuts the note at its comma, so that “slow, 200 ms” becomes “slow”.
+ * `room` is the width from the middle of the node to the end of its name.
  */
-export function drawNode(node, x, y, { role = "", leads = false, side = "below", hue = "", terse = false } = {}) {
+export function drawNode(node, x, y, { role = "", leads = false, side = "below", hue = "", terse = false, room = 155 } = {}) {
   const { shape, words } = conditionOf(node), selected = lab.selected.includes(node.name);
   const select = (event) => {
     const others = event.shiftKey ? lab.selected.filter((name) => name !== node.name) : [];
@@ -55,13 +65,27 @@ export function drawNode(node, x, y, { role = "", leads = false, side = "below",
   const button = { role: "button", tabindex: 0, "aria-label": `${node.name}, ${note}`, "aria-pressed": selected };
   const style = ["node", shape, hue, leads && node.state === "running" && "leads"];
   return at(x, y, { key: node.name, class: style, onclick: select, onkeydown, ...button },
+    h("title", {}, `${node.name}, ${note}`),
     h("line.gap", { x2: dx, y2: dy }), // a click between the circle and its name counts too
     h("circle.halo", { r: 19.5 }),
     h("circle.body", { r: 15 }),
     glyph(shape),
-    label(dx, dy, node.name, `bold ${anchor}`, 16),
+    h("text", { x: dx, y: dy, class: ["bold", anchor] }, shortened(node.name, lettersIn(room - Math.abs(dx)))),
     " ", // without a space, the name and the note would be read as one word, which the button's label does not have
     label(dx, dy + 13, terse ? note.split(",")[0] : note, `note small ${anchor}`, 24));
+}
+
+/** Return a name with at most `most` letters.  Its middle is cut, because the nodes of one table differ only at the end. */
+function shortened(name, most) {
+  if (name.length <= most) return name;
+  const end = Math.ceil(most / 3);
+  return `${name.slice(0, most - end - 1)}…${name.slice(-end)}`;
+}
+
+/** Draw nodes one under the other, the first at the origin.  If they are too close for their size, they shrink. */
+export function drawColumn(nodes, step, optionsOf) {
+  const scale = Math.min(1, step / 31);
+  return h("g", { transform: `scale(${scale})` }, nodes.map((node, index) => drawNode(node, 0, (index * step) / scale, optionsOf(node))));
 }
 
 /** Return the places of `count` nodes on a circle around the origin. */
@@ -78,9 +102,15 @@ export function drawLinks(nodes, places) {
   });
   const links = nodes.flatMap((one, first) => nodes.slice(0, first).map((other, second) => {
     const [[x1, y1], [x2, y2]] = [places[first], places[second]];
-    const style = one.state !== "running" || other.state !== "running" ? "dead"
-      : one.side !== other.side ? "cut" : (one.slow_ms || other.slow_ms) && "slow";
-    return h("line.link", { x1, y1, x2, y2, class: style });
+    const faults = { cut: one.side !== other.side, slow_ms: one.slow_ms || other.slow_ms };
+    return h("line.link", { x1, y1, x2, y2, class: styleOfLink(one, other, faults) });
   }));
   return [islands, links];
+}
+
+/** Return the class of the line between two nodes: "dead", "cut", "slow" or "healthy". */
+export function styleOfLink(one, other, { cut, slow_ms }) {
+  if (one.state !== "running" || other.state !== "running") return "dead";
+  if (cut) return "cut";
+  return slow_ms ? "slow" : "healthy";
 }

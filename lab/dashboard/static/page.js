@@ -3,9 +3,10 @@
 // The view of a server is the module views/SERVER.js.  README.md says what such a module exports.
 
 import { nodeButtons, restoreButton } from "./buttons.js";
-import { h, render } from "./dom.js";
+import { h, pointerIsUp, render } from "./dom.js";
 import { exerciseSign } from "./exercise.js";
 import { experiments, offer } from "./experiments.js";
+import { failures } from "./failures.js";
 import { change, changes, lab, listen, nodesOf } from "./lab.js";
 import { experimentIndex, experimentsOf } from "./rounds.js";
 import { conditionOf, icon } from "./nodes.js";
@@ -14,42 +15,52 @@ import { faultAndLesson, snapshotView } from "./snapshots.js";
 import { showSource } from "./source.js";
 import { switchTheme } from "./theme.js";
 import { drawTimeline } from "./timeline.js";
+import { showTooltip } from "./tooltips.js";
 import { ratesOf, trafficPanel } from "./traffic.js";
+import * as commands from "./views/commands.js";
 import * as stack from "./views/stack.js";
 import { explained } from "./words.js";
 
 const TIMELINE_S = 60;
 const PHONE = matchMedia("(max-width: 40rem)");
-const views = { stack };
+const views = { stack, [commands.address]: commands };
 const part = (selector) => document.querySelector(selector);
 
 async function loadViews() {
   for (const name of lab.hello.views) views[name] ??= await import(`./views/${name}.js`);
 }
 
-/** Return the nodes that the view of a server draws. */
-const nodesIn = (server) => [...nodesOf(server), ...(views[server].behind?.() ?? [])];
+/** Return the nodes that a view draws. */
+function nodesIn(name) {
+  if (name === "stack") return lab.nodes;
+  const own = name === commands.address ? commands.own() : nodesOf(name);
+  return [...new Set([...own, ...(views[name].behind?.() ?? [])])];
+}
 
 async function draw() {
   await loadViews();
-  const name = lab.hello.views.includes(lab.view) ? lab.view : "stack";
+  await pointerIsUp();
+  const name = Object.hasOwn(views, lab.view) ? lab.view : "stack";
   const view = views[name], reading = lab.readings[name];
-  const nodes = view === stack ? lab.nodes : nodesIn(name);
-  const servers = view === stack ? lab.nodes.map((node) => node.server) : [name];
+  const nodes = nodesIn(name);
+  const isOfOneServer = lab.hello.views.includes(name);
+  const servers = isOfOneServer ? [name] : nodes.map((node) => node.server);
   document.title = `${view.title} · mini lab`;
   document.body.classList.toggle("silent", Boolean(lab.feedError));
   render(part("header"), header(name));
-  const stage = !nodes.length && view.offer ? offer(name, view) : picture(view, reading, nodes, lab.errors[name]);
+  const stage = isOfOneServer && !nodes.length ? offer(name, view) : picture(view, reading, nodes, lab.errors[name]);
   const kept = experimentsOf(name).find((experiment) => experiment.name === lab.snapshot?.experiment);
   render(part("main"), kept ? [snapshotView(kept), outcome(), faultAndLesson(kept)]
     : [heading(view, reading), h("div.stage", { key: name }, stage), outcome(), nodeButtons()]);
   render(part("#traffic"), trafficPanel(servers));
-  render(part("#experiments"), view === stack ? [experimentIndex(views), offers()] : experiments(name, nodes.length ? view.experiments(reading?.status) : []));
+  render(part("#experiments"), isOfOneServer ? experiments(name, nodes.length ? view.experiments(reading?.status) : []) : [experimentIndex(views), offers()]);
+  render(part("#failures"), failures());
 
   const events = view === stack ? lab.events : eventsOf(nodes, (view.needs ?? []).flatMap(nodesOf));
   const times = { from: lab.clock + 1 - TIMELINE_S, to: lab.clock + 1 };
   const sourceLink = (event) => `source/${event.source.split(":")[0]}`;
   drawTimeline(part("#timeline"), { ...times, events, rates: ratesOf(servers) }, sourceLink, explained);
+  showTooltip();
 }
 
 /** Return the events that `nodes` have logged, and the faults that name one of them or one of `others`. */
@@ -66,14 +77,15 @@ function offers() {
 
 function header(current) {
   const tab = (name) => {
-    const unhealthy = nodesIn(name).map(conditionOf).find((condition) => condition.shape !== "running");
-    const condition = unhealthy ?? (nodesOf(name).length ? conditionOf(nodesOf(name)[0]) : { shape: "absent", words: "not started" });
-    return h("a", { key: name, href: `#${name}`, "aria-current": name === current ? "page" : null },
-      name !== "stack" && icon(condition), views[name].title);
+    const conditions = nodesIn(name).map(conditionOf);
+    const unhealthy = conditions.find(({ shape }) => shape !== "running" && shape !== "done");
+    const condition = unhealthy ?? (conditions.length ? { shape: "running", words: "running" } : { shape: "absent", words: "not started" });
+    return h("a", { key: name, href: `#${name}`, "aria-current": name === current ? "page" : null }, icon(condition), views[name].title);
   };
+  const names = Object.keys(views).filter((name) => name === "stack" || nodesIn(name).length || views[name].offer);
   return [
     h("strong", {}, h("img", { src: "icon.svg", alt: "" }), "mini", h("span", {}, "lab")),
-    h("nav", { "aria-label": "Views" }, tab("stack"), lab.hello.views.filter((name) => nodesOf(name).length || views[name].offer).map(tab)),
+    h("nav", { "aria-label": "Views" }, names.map(tab)),
     exerciseSign(),
     restoreButton(),
     h("a", { href: "read/learn/README.md", target: "reading" }, "Book"),
@@ -94,20 +106,21 @@ function heading(view, reading) {
 function picture(view, reading, nodes, error) {
   const waiting = () => [
     at(WIDTH / 2, HEIGHT / 2 - 20, { key: "waiting" }, stack.cluster(nodes)),
-    label(WIDTH / 2, HEIGHT - 50, !nodes.length ? "This server is not in the lab." : error ? `No answer: ${error}` : "Loading …", "soft middle", 120),
+    label(WIDTH / 2, HEIGHT - 50, error ? `No answer: ${error}` : "Loading …", "soft middle", 120),
   ];
   if (view === stack && PHONE.matches) return stack.column(views);
   return [
     h("svg.picture", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, class: ["wide", reading?.old && "old"], role: "group" },
-      view === stack ? stack.draw(views) : reading ? view.draw(reading.status) : waiting()),
+      view === stack || view === commands ? view.draw(views) : reading ? view.draw(reading.status) : waiting()),
     h("p.sideways", {}, "The picture scrolls sideways."),
   ];
 }
 
 function outcome() {
   const { command, text, ok } = lab.outcome ?? {};
+  const line = ok === false ? `Refused: ${text.split("\n")[0]}` : text?.replaceAll("\n", " · "); // failures.js shows a whole refusal
   return h("p.outcome", { role: "status", class: ok === false && "refused" },
-    lab.outcome && [command && h("code", {}, `$ ${command}`), h("span", { title: text }, `${ok ? "" : "Refused: "}${text.replaceAll("\n", " · ")}`)]);
+    lab.outcome && [command && h("code", {}, `$ ${command}`), h("span", { title: line, tabindex: line ? 0 : null }, line)]);
 }
 
 function followAddress() {
@@ -125,7 +138,7 @@ changes.addEventListener("change", () => {
 part("#timeline").addEventListener("click", (click) => {
   if (!click.target.matches("a.source")) return;
   click.preventDefault();
-  showSource(part("dialog"), click.target.title);
+  showSource(part("dialog"), click.target.dataset.place);
 });
 PHONE.addEventListener("change", () => change());
 addEventListener("hashchange", followAddress);

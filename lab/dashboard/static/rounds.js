@@ -17,6 +17,12 @@ export function experimentsOf(server) {
 
 /** Describe what stands under the title of an experiment. */
 export function roundsBody(experiment) {
+  if (!experiment.fits) {
+    return [
+      h("p", {}, explained(experiment.question)),
+      h("p.progress", {}, h("b", {}, `It cannot run here: ${experiment.obstacle}.`), adviceFor(experiment.server), " ", chapterLink(experiment.chapter)),
+    ];
+  }
   const round = lab.traffic.round?.loop === experiment.name ? lab.traffic.round : null;
   const position = round?.running ? round.position : (chosenValues[experiment.name] ?? round?.position ?? experiment.positions[0]);
   const action = { do: "traffic", name: "round", loop: experiment.name, position };
@@ -33,6 +39,8 @@ export function roundsBody(experiment) {
       && h("p", {}, h("button", { onclick: () => change({ snapshot: { experiment: experiment.name, moment: "before" } }) }, "Show the snapshots")),
     Object.entries(experiment.unfinished).map(([each, { text }]) => !(round?.running && each === position)
       && h("p.unfinished", { role: "status" }, h("b", {}, `${experiment.knob} = ${each}: `), text)),
+    Object.entries(experiment.results).map(([each, { commands }]) => commands
+      && h("p.commands", { role: "status" }, h("b", {}, `${experiment.knob} = ${each}: `), commands)),
     h("p.progress", { role: "status" }, progress(experiment, round), " ", chapterLink(experiment.chapter)),
   ];
 }
@@ -79,13 +87,22 @@ function progress(experiment, round) {
   return Object.keys(experiment.results).length > 0 && h("b", {}, "Now change the setting, and run the same fault again.");
 }
 
-/** Describe links to all experiments, for the first view. */
+/** Say how to get a lab that is large enough for the experiments of a server. */
+export function adviceFor(server) {
+  return ` In an empty folder, “${lab.hello.program} up ${server}” starts a lab that has all it needs.`;
+}
+
+/** Describe links to all experiments, for the first view.  Those for which the lab lacks something are folded away. */
 export function experimentIndex(views) {
-  const servers = lab.hello.views.filter((server) => experimentsOf(server).length);
+  const all = lab.hello.views.flatMap(experimentsOf);
+  const fitting = all.filter((experiment) => experiment.fits);
+  const others = all.filter((experiment) => !experiment.fits);
+  const index = (list) => h("ul.index", {}, [...Map.groupBy(list, ({ server }) => server)].map(([server, own]) => h("li", { key: server },
+    h("span.quiet", {}, views[server].title),
+    h("div", {}, own.map((experiment) => h("a", { key: experiment.name, href: `#${server}/${experiment.name}` }, experiment.title))))));
   return [
     h("h2", {}, "Experiments: one fault, two settings"),
-    h("ul.index", {}, servers.map((server) => h("li", {},
-      h("span.quiet", {}, views[server].title),
-      h("div", {}, experimentsOf(server).map((experiment) => h("a", { href: `#${server}/${experiment.name}` }, experiment.title)))))),
+    index(fitting),
+    others.length > 0 && h("details", {}, h("summary", {}, `${several(others.length, "experiment needs", "experiments need")} a larger lab`), index(others)),
   ];
 }

@@ -5,11 +5,17 @@ import { explained } from "./words.js";
 
 export const WIDTH = 940;
 export const HEIGHT = 330;
+const BOLD_LETTER_WIDTH = 8.25;
 
 /** Draw text.  `style` holds classes of pictures.css.  Text of more than `most` characters is cut, and gets a tooltip. */
 export function label(x, y, text, style = "", most = 200) {
   const letters = [...String(text)], cut = letters.length > most;
   return h("text", { x, y, class: style }, cut ? [`${letters.slice(0, most - 1).join("")}…`, h("title", {}, text)] : text);
+}
+
+/** Return how many letters of a bold label fit into `width`. */
+export function lettersIn(width) {
+  return Math.max(4, Math.floor(width / BOLD_LETTER_WIDTH));
 }
 
 /** Draw text of our own, in which the words of the glossary are links. */

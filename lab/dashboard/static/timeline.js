@@ -13,7 +13,7 @@ const LISTED_MAX = 300;
 const NEW_S = 3;
 const ALIKE_S = 15;
 const ALIKE_LISTED = 3; // a larger group of alike events is folded
-const REPAIRS = ["started", "resumed", "healed"]; // the lab logs them beside its faults, but they do no harm
+const REPAIRS = ["started", "resumed", "healed", "done"]; // the lab logs them beside its faults, but they do no harm
 const unfolded = new Set();
 
 /**
@@ -123,14 +123,15 @@ function groupsOf(events) {
 /** List the events, the newest first.  A large group shows its first event, and a button that unfolds the others. */
 function eventList(events, now, sourceLink, explain, redraw) {
   const row = (event, more) => {
-    const link = { href: event.source ? sourceLink?.(event) : null, title: event.source };
-    // A line of a log is a whole sentence.  A chaos test's own event has no source, and may name only its victim.
-    const label = !event.source && h("b", {}, wordFor(event));
+    const file = event.source?.split("/").at(-1);
+    const link = { href: event.source && sourceLink?.(event), title: `${event.source}, in ${event.node}`, "data-place": event.source };
+    // A line of a log is a whole sentence.  In a report, the chaos test's own event has no source, and may name only its victim.
+    const label = !event.source && !sourceLink && h("b", {}, wordFor(event));
     return h("li", { key: keyOf(event), "data-kind": event.kind, class: [isHarmful(event) && "fault", now - event.time < NEW_S && "new"] },
       h("time", {}, `${clockTime(event.time)}.${Math.floor((event.time % 1) * 10)}`),
-      h("span.text", { title: `logged by ${event.node}` },
+      h("span.text", {},
         h(isHarmful(event) ? "i.fault" : "i.event"), label, explain(event.text), more),
-      h(link.href ? "a.source" : "span.source", link, event.source?.split("/").at(-1)));
+      link.href ? h("a.source", link, file) : h("span.source", {}, file && `${event.source}, in ${event.node}`));
   };
   const groups = groupsOf(events).flatMap((group) => (group.length > ALIKE_LISTED ? [group] : group.map((event) => [event])));
   groups.sort(([one], [other]) => one.time - other.time);

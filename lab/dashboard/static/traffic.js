@@ -72,7 +72,7 @@ export function trafficPanel(servers) {
 /** Say what is known about losses.  The worst finding counts, and it is green only if every store was examined. */
 function verdict(steady) {
   const say = (shape, words, details) => h("div.verdict", { role: "status", class: shape },
-    shape && icon({ shape, words: "" }), h("p", { title: details }, h("b", {}, words), " ", details));
+    shape && icon({ shape, words: "" }), h("p", { title: details, tabindex: 0 }, h("b", {}, words), " ", details));
   const stores = steady.filter(({ lost }) => lost !== null), losing = stores.filter(({ lost }) => lost);
   const having = (wanted) => steady.filter(({ check }) => check?.verdict === wanted);
   const texts = (list) => list.map(({ server, check }) => (steady.length > 1 ? `${server}: ${check.text}` : check.text)).join(" ");

@@ -2,7 +2,7 @@
 
 import { SLOW_MS } from "../buttons.js";
 import { count, h } from "../dom.js";
-import { lab, nodesOf, perSecond } from "../lab.js";
+import { ask, lab, nodesOf, perSecond } from "../lab.js";
 import { drawNode } from "../nodes.js";
 import { at, caption, countedFigure, figure, label, partOf, several, wire } from "../shapes.js";
 
@@ -10,17 +10,25 @@ export const title = "Load balancer";
 export const idea = "Requests go only to the backends that pass their health checks.";
 
 const BALANCER = { x: 170, y: 176 };
-const BACKENDS_X = 480;
+const BACKENDS_X = 430;
+const FIGURES_X = 610;
 const CACHE_Y = 300;
 const STREAM_WIDTH = 27;
 
-const backendsOf = (status) => status.pools[0]?.backends ?? [];
 const allBackendsOf = (status) => status.pools.flatMap((pool) => pool.backends);
 const isAt = (node, address) => node.address === address.replace("localhost:", "127.0.0.1:");
 const nodeOf = (backend) => lab.nodes.find((node) => isAt(node, backend.address));
 /** A healthy standby serves no request, but nothing is wrong with it. */
 const isStandingBy = (backend) => backend.standby && backend.state === "up" && !backend.serving;
 const stateOf = (backend) => (isStandingBy(backend) ? "standby" : backend.state);
+
+/** Return whether a pool is known to serve nothing.  Of a large pool, only some backends are read. */
+const isDown = ({ backends, totals }) => backends.length === totals.backends && !backends.some((backend) => backend.serving);
+
+/** Return the pool to draw.  Until the user chooses one, a pool that is down comes first, and then one that is in use. */
+function poolOf({ pools }) {
+  return pools.find((pool) => pool.name === lab.about.lb) ?? pools.find(isDown) ?? pools.find((pool) => pool.totals.requests) ?? pools[0];
+}
 
 /** Return the nodes of the lab that are in a balancer's pools.  Without a reading, those that it was started with stand in. */
 export function behind(server = "lb") {
@@ -40,9 +48,16 @@ export function summary(status) {
   return `${serving} of ${several(backends.length, "backend")} serving`;
 }
 
-export function warning(status) {
-  const backends = backendsOf(status), isWhole = backends.length === status.pools[0]?.totals.backends;
-  return isWhole && !backends.some((backend) => backend.serving) && "No backend is serving.";
+export function warning({ pools }) {
+  const down = pools.filter(isDown).map((pool) => pool.name);
+  return down.length > 0 && `No backend is serving in ${down.length > 1 ? "the pools" : "the pool"} ${down.join(", ")}.`;
+}
+
+export function controls(status) {
+  const drawn = poolOf(status);
+  return status.pools.length > 1 && h("label", {}, "pool",
+    h("select", { onchange: (event) => ask(event.target.value) },
+      status.pools.map((pool) => h("option", { key: pool.name, selected: pool === drawn ? "" : null }, pool.name))));
 }
 
 export function roleOf(node, status) {
@@ -51,17 +66,19 @@ export function roleOf(node, status) {
 }
 
 export function draw(status) {
-  const [pool] = status.pools, backends = backendsOf(status);
+  const pool = poolOf(status);
+  const backendsOf = ({ pools }) => pools.find(({ name }) => name === pool.name)?.backends ?? [];
+  const backends = backendsOf(status);
   const requestsOf = (address) => (each) => backendsOf(each).find((backend) => backend.address === address)?.requests ?? 0;
   const rates = backends.map(({ address }) => perSecond("lb", requestsOf(address)));
   const total = rates.reduce((sum, rate) => sum + rate, 0);
   const hits = perSecond("lb", (each) => each.cache?.hits ?? 0);
   const y = (index) => BALANCER.y + (index - (backends.length - 1) / 2) * Math.min(92, 280 / backends.length);
   const shares = rates.map((rate) => rate / total || 0);
-  const pools = status.pools.length > 1 ? `, the first of ${status.pools.length}` : "";
+  const pools = status.pools.length > 1 ? `, one of ${status.pools.length}` : "";
   return [
-    caption(16, 18, 428, `Pool ${pool?.name.slice(0, 24)}${pools}`, pool?.algorithm.replaceAll("_", " ")),
-    caption(BACKENDS_X - 16, 18, 460, partOf(backends.length, pool?.totals.backends, "backend"), "as the balancer sees them"),
+    caption(16, 18, 378, `Pool ${pool?.name.slice(0, 24)}${pools}`, pool?.algorithm.replaceAll("_", " ")),
+    caption(BACKENDS_X - 16, 18, 510, partOf(backends.length, pool?.totals.backends, "backend"), "as the balancer sees them"),
     wire([16, BALANCER.y], [BALANCER.x, BALANCER.y], total ? "stream" : "", total ? STREAM_WIDTH : null),
     figure(16, BALANCER.y - 48, count(total), "passed on / s"),
     status.cache && cacheFigures(status.cache, hits),
@@ -75,8 +92,8 @@ export function draw(status) {
     drawNode(nodesOf("lb")[0], BALANCER.x, BALANCER.y),
     backends.map((backend, index) => figures(backend, total ? shares[index] : null, y(index))),
     backends.map((backend, index) => (nodeOf(backend)
-      ? drawNode(nodeOf(backend), BACKENDS_X, y(index), { side: "right" })
-      : label(BACKENDS_X + 6, y(index) + 4, backend.address, "mono", 17))),
+      ? drawNode(nodeOf(backend), BACKENDS_X, y(index), { side: "right", room: FIGURES_X - BACKENDS_X - 10 })
+      : label(BACKENDS_X + 6, y(index) + 4, backend.address, "mono", 24))),
   ];
 }
 
@@ -92,7 +109,7 @@ function cacheFigures(cache, hits) {
 
 function figures(backend, share, y) {
   const { latency_ms, errors } = backend;
-  return at(610, y, { key: backend.address, "data-backend": nodeOf(backend)?.name },
+  return at(FIGURES_X, y, { key: backend.address, "data-backend": nodeOf(backend)?.name },
     h("title", {}, backend.last_failure || ""),
     figure(0, 0, stateOf(backend), backend.serving ? "serving" : "not serving", backend.serving || isStandingBy(backend) ? "" : "bad"),
     figure(156, 0, share === null ? "–" : `${Math.round(share * 100)}%`, "share", "end"),

@@ -2,9 +2,10 @@
 
 import { h } from "../dom.js";
 import { lab, nodesOf } from "../lab.js";
-import { drawLinks, drawNode, placesOnCircle } from "../nodes.js";
-import { HEIGHT, WIDTH, at, box, label, wire } from "../shapes.js";
+import { drawColumn, drawLinks, drawNode, placesOnCircle } from "../nodes.js";
+import { HEIGHT, WIDTH, at, box, label, lettersIn, wire } from "../shapes.js";
 import { flowTo } from "../traffic.js";
+import * as commands from "./commands.js";
 import * as lb from "./lb.js";
 
 export const title = "Stack";
@@ -16,9 +17,12 @@ const SINGLES = { y: 258, height: HEIGHT - 262 };
 const CLIENTS_Y = 242;
 const COLUMN_WIDTH = 340;
 const NARROW_WIDTH = 200;
+const SINGLE_WIDTH = 280; // a title and its summary, with a node beside them
 const OUTSIDE_MAX = 4;
+const FAN_MAX = 5;
+const ROWS_MAX = 4;
 
-const isCluster = (panel) => panel.nodes.length + panel.behind.length + panel.outside.length > 1;
+const isCluster = (panel) => panel.view === commands || panel.nodes.length + panel.behind.length + panel.outside.length > 1;
 
 export function draw(views) {
   const panels = panelsOf(views);
@@ -38,8 +42,9 @@ export function column(views) {
 }
 
 function panelsOf(views) {
-  // The backends of a balancer are drawn in its panel.  A server needs no view to be drawn.
-  const servers = [...new Set([...lab.hello.views, ...lab.nodes.map((node) => node.server)])];
+  // The backends of a balancer are drawn in its panel, and the other commands share one.  A server needs no view to be drawn.
+  const ours = lab.nodes.filter((node) => node.role !== "command");
+  const servers = [...new Set([...lab.hello.views, ...ours.map((node) => node.server)])];
   const balancers = servers.filter((server) => nodesOf(server)[0]?.role === "lb");
   const backends = balancers.flatMap((server) => lb.behind(server));
   const panels = servers.map((server) => {
@@ -52,6 +57,8 @@ function panelsOf(views) {
       outside: isBalancer ? lb.outside(server) : [],
     };
   });
+  const others = commands.own().filter((node) => !backends.includes(node));
+  panels.push({ server: commands.address, view: commands, nodes: others, behind: [], outside: [] });
   return panels.filter(({ nodes }) => nodes.length);
 }
 
@@ -71,22 +78,24 @@ function clients(panels) {
       h("circle.chip", { r: 4 }))));
 }
 
-/** Draw the frame of a panel, with a link to the server's view and one line about its state. */
-function frame({ server, view, width, height }, lineY) {
+/** Draw the title of a panel, as a link to its view if it has one. */
+function heading({ server, view }, x, y, room) {
+  return view.draw ? h("a", { href: `#${server}` }, label(x, y, `${view.title} ›`, "bold")) : label(x, y, view.title, "bold", lettersIn(room));
+}
+
+/** Draw the frame of a panel, with its title and one line about its state.  Both have the width `room`. */
+function frame(panel, lineY, room) {
+  const { server, view, width, height } = panel;
   const reading = lab.readings[server];
   const line = reading ? view.summary(reading.status) : "";
   const isNarrow = width < NARROW_WIDTH;
   const left = isNarrow ? 8 : 14;
-  const summary = label(left, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor((width - (height > 100 ? 20 : 120)) / 5.6));
+  const summary = label(left, lineY, reading?.old ? `old: ${line}` : line, "small soft", Math.floor(room / 5.6));
 
   // A narrow panel has no room beside its title, so there the word "failing" replaces the summary.
   const failing = isNarrow ? label(left, lineY, "failing", "small bold bad")
-    : [summary, label(width - (height > 100 ? 14 : 124), lineY - 16, "failing", "small bold bad end")];
-  return [
-    box(0, 0, width, height, "panel", 8),
-    view.draw ? h("a", { href: `#${server}` }, label(left, lineY - 16, `${view.title} ›`, "bold")) : label(left, lineY - 16, view.title, "bold"),
-    flowTo(server) === "failing" ? failing : summary,
-  ];
+    : [summary, label(left + room, lineY - 16, "failing", "small bold bad end")];
+  return [box(0, 0, width, height, "panel", 8), heading(panel, left, lineY - 16, room), flowTo(server) === "failing" ? failing : summary];
 }
 
 function roles({ server, view }) {
@@ -94,26 +103,35 @@ function roles({ server, view }) {
   return (node) => (reading && !reading.old && view.roleOf?.(node, reading.status)) || {};
 }
 
+/** Draw a server with one node.  In a narrow panel, the node stands under the title, in place of the summary. */
 function singlePanel(panel) {
-  return at(panel.x, panel.y, { key: panel.server },
-    frame(panel, 46), drawNode(panel.nodes[0], panel.width - 100, panel.height / 2, { side: "right" }));
+  const { server, nodes: [node], width, height } = panel;
+  const wide = () => [frame(panel, 46, width - 150), drawNode(node, width - 115, height / 2, { side: "right", room: 110 })];
+  const narrow = () => [
+    box(0, 0, width, height, "panel", 8),
+    heading(panel, 8, 18, width - 16),
+    drawNode(node, 24, 45, { role: flowTo(server) === "failing" ? "failing" : "", side: "right", terse: true, room: width - 28 }),
+  ];
+  return at(panel.x, panel.y, { key: server }, width < SINGLE_WIDTH ? narrow() : wide());
 }
 
 function clusterPanel(panel) {
   const nodes = [...panel.nodes, ...panel.behind], backends = panel.behind.length + panel.outside.length;
-  const draw = backends ? (all, roleOf) => fan(all, panel.outside, roleOf) : cluster;
-  const hasLinks = nodes[0].role !== "command";
-  const hasRoom = hasLinks && panel.width >= (backends > 3 ? 310 : 256);
+  const draw = backends ? (all, roleOf) => fan(all, panel.outside, roleOf, panel.width / 2) : cluster;
+  const isGraph = panel.view !== commands && panel.behind.length <= FAN_MAX && panel.width >= (backends > 3 ? 310 : 256);
   return at(panel.x, panel.y, { key: panel.server },
-    frame(panel, 38),
-    hasRoom ? at(panel.width / 2, 132, { key: "graph" }, draw(nodes, roles(panel))) : list(nodes, roles(panel), panel.width < NARROW_WIDTH));
+    frame(panel, 38, panel.width - 24),
+    isGraph ? at(panel.width / 2, 132, { key: "graph" }, draw(nodes, roles(panel))) : list(nodes, roles(panel), panel.width));
 }
 
-/** Draw nodes one under the other, in a panel that is too narrow for their links. */
-function list(nodes, roleOf, terse) {
-  const step = Math.min(44, 172 / nodes.length), scale = Math.min(1, step / 31);
-  return h("g", { transform: `translate(30 ${46 + step / 2}) scale(${scale})` },
-    nodes.map((node, index) => drawNode(node, 0, (index * step) / scale, { ...roleOf(node), side: "right", terse })));
+/** Draw nodes without their links, in as many columns as they need and as `width` allows. */
+function list(nodes, roleOf, width) {
+  const columns = Math.max(1, Math.min(Math.ceil(nodes.length / ROWS_MAX), Math.floor(width / NARROW_WIDTH)));
+  const rows = Math.ceil(nodes.length / columns);
+  const step = Math.min(44, 172 / rows);
+  const optionsOf = (node) => ({ ...roleOf(node), side: "right", terse: width < NARROW_WIDTH, room: width / columns - 30 });
+  return Array.from({ length: columns }, (_, column) => at(30 + (column * width) / columns, 46 + step / 2, {},
+    drawColumn(nodes.slice(column * rows, (column + 1) * rows), step, optionsOf)));
 }
 
 /** Draw nodes around the origin, each linked to each other.  Up to five stand on a circle, and more in two rows. */
@@ -132,15 +150,16 @@ export function cluster(nodes, roleOf = () => ({})) {
 }
 
 /** Draw the first node before all the others, as a balancer stands before its backends.  Those `outside` the lab are addresses. */
-function fan([front, ...others], outside, roleOf) {
+function fan([front, ...others], outside, roleOf, right) {
   const texts = outside.length > OUTSIDE_MAX ? [...outside.slice(0, OUTSIDE_MAX - 1), "and more"] : outside;
   const count = others.length + texts.length, step = count > 3 ? 132 / (count - 1) : 52;
   const places = Array.from({ length: count }, (_, index) => [25, (index - (count - 1) / 2) * step]);
-  const styleOf = (node) => (node.state !== "running" || node.cut || front.state !== "running" ? "dead" : flowTo(front.server));
+  const isCutOff = (node) => node.cut && node.role === "demo"; // a partition of a command cuts only its `links`
+  const styleOf = (node) => (node.state !== "running" || isCutOff(node) || front.state !== "running" ? "dead" : flowTo(front.server));
   return [
     others.map((node, index) => wire([-75, 0], places[index], styleOf(node))),
     places.slice(others.length).map(([x, y], index) => [wire([-75, 0], [x - 20, y]), label(x - 15, y + 4, texts[index], "mono small", 17)]),
     drawNode(front, -75, 0),
-    others.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: "right" })),
+    others.map((node, index) => drawNode(node, ...places[index], { ...roleOf(node), side: "right", room: right - 29 })),
   ];
 }
