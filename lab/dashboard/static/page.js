@@ -3,6 +3,7 @@
 // The view of a server is the module views/SERVER.js.  README.md says what such a module exports.
 
 import { nodeButtons, restoreButton } from "./buttons.js";
+import * as commands from "./commands.js";
 import { h, pointerIsUp, render } from "./dom.js";
 import { exerciseSign } from "./exercise.js";
 import { experiments, offer } from "./experiments.js";
@@ -17,7 +18,6 @@ import { switchTheme } from "./theme.js";
 import { drawTimeline } from "./timeline.js";
 import { showTooltip } from "./tooltips.js";
 import { ratesOf, trafficPanel } from "./traffic.js";
-import * as commands from "./views/commands.js";
 import * as stack from "./views/stack.js";
 import { explained } from "./words.js";
 

@@ -1,11 +1,11 @@
 // The first view: clusters above the clients' line, single servers under it, and every node with its condition.
 
+import * as commands from "../commands.js";
 import { h } from "../dom.js";
 import { lab, nodesOf } from "../lab.js";
 import { drawColumn, drawLinks, drawNode, placesOnCircle } from "../nodes.js";
 import { HEIGHT, WIDTH, at, box, label, lettersIn, wire } from "../shapes.js";
 import { flowTo } from "../traffic.js";
-import * as commands from "./commands.js";
 import * as lb from "./lb.js";
 
 export const title = "Stack";

@@ -1,9 +1,9 @@
-// The user's own processes, and the lines that their `links` in mini.toml lead through the lab's relays.
+// The view of the user's own processes, with the lines that their `links` in mini.toml lead through the lab's relays.
 
-import { h } from "../dom.js";
-import { lab } from "../lab.js";
-import { drawColumn, styleOfLink } from "../nodes.js";
-import { HEIGHT, WIDTH, at, caption, label, wire } from "../shapes.js";
+import { h } from "./dom.js";
+import { lab } from "./lab.js";
+import { drawColumn, styleOfLink } from "./nodes.js";
+import { HEIGHT, WIDTH, at, caption, label, wire } from "./shapes.js";
 
 export const address = "_commands"; // no server has this name, because no table of mini.toml can begin with "_"
 export const title = "Your processes";
