@@ -12,8 +12,9 @@ from tests.page.visitor import Lab, event, expect, node, press, unfold, visit
 
 API = "payment-service-api"
 WORKER = """
-import os, socket, urllib.parse
+import os, socket, sys, urllib.parse
 redis = socket.create_connection(("127.0.0.1", urllib.parse.urlsplit(os.environ["REDIS_URL"]).port))
+listener = socket.create_server(("127.0.0.1", int(sys.argv[1])))  # so it never counts as ready without Redis
 redis.recv(1)
 raise ConnectionError("\\033[31m<b>Redis has gone</b>")
 """
@@ -38,7 +39,7 @@ def lab(tmp_path_factory):
         "[redis]\n",
         command("migrate", "-c", "pass", more="once = true"),
         command(API, "web.py", "{port}", more='nodes = 2\nlinks = ["redis"]'),
-        command("worker", "worker.py"),
+        command("worker", "worker.py", "{port}"),
         '[lb]\nconfig = "lb.toml"\n',
     ]
     (folder / "mini.toml").write_text("".join(tables))
