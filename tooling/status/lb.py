@@ -21,7 +21,8 @@ def with_shares(status: dict[str, Any], limit: int | None = None) -> dict[str, A
     for pool in status["pools"]:
         backends = pool["backends"]
         requests = sum(backend["requests"] for backend in backends)
-        pool["totals"] = {"backends": len(backends), "requests": requests}
+        serving = sum(backend["serving"] for backend in backends)
+        pool["totals"] = {"backends": len(backends), "serving": serving, "requests": requests}
         if limit is not None:
             # Choose by weight.  The counts of requests keep changing, so a list that followed them would flicker.
             backends = keep_largest(backends, limit, lambda backend: backend["weight"])

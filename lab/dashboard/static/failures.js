@@ -4,8 +4,6 @@ import { h } from "./dom.js";
 import { commandOf, lab } from "./lab.js";
 import { conditionOf, hasExited, icon } from "./nodes.js";
 
-const TERMINAL_CODES = /\x1b\[[\d;?]*[A-Za-z]/g; // some programs colour their output even in a file
-
 /** Describe the panel, which is the same in every view.  One entry is unfolded: a refusal, a selected node, or else the first. */
 export function failures() {
   const entries = lab.nodes.filter(hasExited).map((node) => ({
@@ -18,6 +16,6 @@ export function failures() {
   const opened = refusals[0] ?? entries.find(({ name }) => lab.selected.includes(name)) ?? entries[0];
   return [...refusals, ...entries].map((entry) => h("details", { key: entry.name, open: entry === opened ? "" : null },
     h("summary", {}, icon({ shape: "exited" }), entry.title),
-    h("pre", { tabindex: 0 }, h("span", {}, entry.text.replaceAll(TERMINAL_CODES, ""))),
+    h("pre", { tabindex: 0 }, h("span", {}, entry.text)),
     entry.command && h("p.quiet", {}, "The whole log: ", h("code", {}, entry.command))));
 }

@@ -17,7 +17,7 @@ const SHAPES = {
   slow: "M-4 -5h8l-8 10h8z",
 };
 
-/** Return whether the process of a node has ended by itself, and not as a step that is done. */
+/** Return whether the process of a node has ended by itself, and is no one-off command that is done. */
 export function hasExited(node) {
   return node.state === "stopped" && Number.isInteger(node.exit_code);
 }

@@ -22,8 +22,7 @@ const nodeOf = (backend) => lab.nodes.find((node) => isAt(node, backend.address)
 const isStandingBy = (backend) => backend.standby && backend.state === "up" && !backend.serving;
 const stateOf = (backend) => (isStandingBy(backend) ? "standby" : backend.state);
 
-/** Return whether a pool is known to serve nothing.  Of a large pool, only some backends are read. */
-const isDown = ({ backends, totals }) => backends.length === totals.backends && !backends.some((backend) => backend.serving);
+const isDown = (pool) => pool.totals.serving === 0;
 
 /** Return the pool to draw.  Until the user chooses one, a pool that is down comes first, and then one that is in use. */
 function poolOf({ pools }) {
