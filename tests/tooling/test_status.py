@@ -12,7 +12,7 @@ def test_the_policies_that_deny_are_kept_before_those_that_only_allow(monkeypatc
 
 def test_the_heaviest_backends_are_kept_and_then_the_first_ones():
     weights = {"a": 1, "b": 1, "c": 1, "d": 5}
-    backends = [{"address": address, "weight": weight, "requests": weight} for address, weight in weights.items()]
+    backends = [{"address": name, "weight": n, "requests": n, "serving": name == "c"} for name, n in weights.items()]
     (pool,) = lb.with_shares({"pools": [{"backends": backends}]}, limit=2)["pools"]
     assert [(each["address"], each["share"]) for each in pool["backends"]] == [("a", 0.125), ("d", 0.625)]
-    assert pool["totals"] == {"backends": 4, "requests": 8}
+    assert pool["totals"] == {"backends": 4, "serving": 1, "requests": 8}
