@@ -4,13 +4,13 @@ import os
 
 import pytest
 
-from lab.dot_env import read_dot_env
+from lab.dot_env import OVERRIDING, read_dot_env
 
 
 def read(folder, text):
     (folder / ".env").write_text(text)
     warnings = []
-    return read_dot_env(folder / ".env", {"PORT_DB": "5"}, warnings.append), "\n".join(warnings)
+    return read_dot_env(folder / ".env", {"PORT_DB": "5"}, OVERRIDING, warnings.append), "\n".join(warnings)
 
 
 @pytest.mark.parametrize(
@@ -32,7 +32,8 @@ def test_a_value_is_read(tmp_path, line, value):
 @pytest.mark.parametrize(
     ("line", "reason"),
     [
-        ("A=pa$secret", "the $ in A names no variable"),
+        ("A=pa$secret", "programs differ"),
+        ("A=secret$PORT_DB", "programs differ"),
         ("A=${PORT_WEB}", "A refers to PORT_WEB, which is not set"),
         ("A=pa$$secret", "programs differ"),
         ('A="pa$$secret"', "programs differ"),
@@ -53,9 +54,15 @@ def test_a_doubtful_line_is_left_out_alone_and_its_value_is_not_shown(tmp_path, 
 def test_a_variable_that_a_local_file_sets_too_is_left_to_the_program(tmp_path):
     (tmp_path / ".env.local").write_text("API=http://local\n")
     (tmp_path / ".env.example").write_text("OTHER=\n")
-    found, warnings = read(tmp_path, "API=https://production.example\nOTHER=1\n")
+    found, warnings = read(tmp_path, "API=https://production.example\nURL=${API:-}/v1\nOTHER=1\n")
     assert found == {"OTHER": "1"}
     assert ".env.local sets API too" in warnings
+
+
+def test_a_doubtful_line_takes_the_earlier_value_of_its_name_and_those_that_use_it_along(tmp_path):
+    found, warnings = read(tmp_path, "A=first\nA=pa$$word\nB=${A:-fallback}\nC=1\n")
+    assert found == {"C": "1"}
+    assert "B refers to A, which is left out" in warnings
 
 
 def test_the_file_of_another_user_is_left_out(tmp_path, monkeypatch):
