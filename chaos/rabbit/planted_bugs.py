@@ -127,7 +127,7 @@ BUGS = [
         Change(PagedOutNumbers.prepend, "if self._start:", "return self.append(number)\nif self._start:"),
         verdict="came before it", needs=under(routes=("news",), workload=HASTY), seed=1),
     Bug("priorities-forgotten", "Recovery gives all messages the lowest priority.",
-        Change(Queue.recover, "min(priority, self.max_priority)", "0"),
+        Change(Queue.recover, "recover(numbers, priority)", "recover(numbers, 0)"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),
     Bug("redelivered-not-set", "The second delivery of a message does not say `redelivered`.",
         Change(WorkQueue.requeue, "entry.redelivered = True", "pass"),

@@ -45,7 +45,7 @@ WORDS = {
 
 @click.command(cls=Words, words=WORDS, epilog=EPILOG, context_settings={"help_option_names": ["-h", "--help"]})
 def rabbit() -> None:
-    """minirabbit, a RabbitMQ 3.13 or 4.2 on one node or several."""
+    """minirabbit, a RabbitMQ 3.13 to 4.4 on one node or several."""
 
 
 @click.command(

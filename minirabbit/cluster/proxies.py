@@ -73,8 +73,11 @@ class QueueProxy(Queue):
     def reject(self, entry: Any) -> None:
         self.outbox.settle(entry.channel, "reject", entry.number)
 
-    def requeue(self, entries: Iterable[Any], *, channel_closed: bool = False) -> None:
-        outcome = "lost" if channel_closed else "requeue"
+    def requeue(self, entries: Iterable[Any], *, channel_closed: bool = False, nacked: bool = False) -> None:
+        # 0.17.0 takes "nack" for "requeue".  The two differ only from RabbitMQ 4.3 on, which that release cannot follow.
+        outcome = "nack" if nacked else "requeue"
+        if channel_closed:
+            outcome = "lost"
         for entry in entries:
             self.outbox.settle(entry.channel, outcome, entry.number)
 

@@ -36,6 +36,7 @@ from minirabbit.queues.entry import Entry
 from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.ready_messages import ReadyMessages
+from minirabbit.queues.strict_messages import StrictMessages
 from minirabbit.queues.weighted_messages import WeightedMessages
 from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.routing.exchanges import PREDECLARED, Exchange
@@ -172,7 +173,7 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
     """Return a quorum queue or its held letters, and add the waiting messages to `entries`."""
     line = queue.ready
     subscribers = queue.subscribers
-    extras: dict[str, Any] = {}  # what only RabbitMQ 4.2 has
+    extras: dict[str, Any] = {}  # what only RabbitMQ 4 has
     if subscribers.is_yielding:
         extras["is_yielding"] = True
 
@@ -181,9 +182,13 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
         extras["high"] = line.turn, line.normal_taken, list(line.comes_after)
         entries += line.high.resident
         line = line.normal
-    assert isinstance(line, ReadyMessages)
-    entries += sorted(line.returned)
-    entries += line.resident
+    lines = line.all_lines()
+    returned = sorted(entry for each in lines for entry in each.returned)
+    entries += returned
+    for each in lines:
+        entries += each.resident
+    if isinstance(line, StrictMessages):
+        extras["priorities"] = [(each.priority, len(each.resident)) for each in lines if each.resident]
 
     # The consumers, and whose turn it is.
     by_age = [consumers[each] for each in subscribers.consumers]
@@ -196,7 +201,7 @@ def _queue_state(queue: Queue, consumers: dict[Any, tuple[int, int]], entries: l
         reached = [(position, sorted(targets)) for position, targets in sorted(letters._reached.items())]
         held = letters._pause_ms, reached, _queue_state(letters, consumers, entries)
 
-    state = queue.number, _get(queue, OF_THE_QUEUE), len(line.returned), [by_age, in_turn, active], held
+    state = queue.number, _get(queue, OF_THE_QUEUE), len(returned), [by_age, in_turn, active], held
     return (*state, extras) if extras else state
 
 
@@ -336,7 +341,14 @@ def _restore_queue(queue: Queue, state: Any, consumers: dict[tuple[int, int], Co
         lines.high.resident += next_entries(high_count)
         queue.ready = lines
     line.returned += next_entries(returned_count)  # a sorted list is a heap
-    line.resident += next_entries(queue.ready_count - high_count - returned_count)
+    if "priorities" in extras:
+        queue.ready = StrictMessages(queue)
+        for priority, count in extras["priorities"]:
+            for entry in next_entries(count):
+                entry.priority = priority
+                queue.ready.add(entry)
+    else:
+        line.resident += next_entries(queue.ready_count - high_count - returned_count)
 
     # The consumers, and whose turn it is.
     subscribers = queue.subscribers

@@ -24,8 +24,10 @@ from minirabbit.definitions.access import User, check, check_keys
 from minirabbit.definitions.refusals import PSEUDO_QUEUE
 from minirabbit.errors import AccessRefused, CommandInvalid, NotImplemented_, PreconditionFailed
 from minirabbit.message import Message
+from minirabbit.queues.arguments import QUORUM
 from minirabbit.queues.death_history import marked_as_published
 from minirabbit.queues.expiration import parse_expiration
+from minirabbit.queues.missing_features import OF_A_MESSAGE, refuse_missing
 from minirabbit.routing.destinations import Destination
 from minirabbit.routing.routes import extra_keys
 from minirabbit.wire.methods import BasicPublish
@@ -62,6 +64,8 @@ def publish(channel: Channel, payload: bytes, header: bytes, body: bytes) -> Non
     queues = destination.queues  # None if the route depends on the message's properties
     if queues is None or not properties.plain:
         queues, properties = examine(channel, destination, message, properties)
+        if header.find(b"x-opt-") >= 0:  # most headers need no decoding
+            refuse_delay(channel, queues, properties)
 
     # Hand the message over: at the commit, through the cluster, or now.
     if channel.transaction is not None:
@@ -184,6 +188,13 @@ def examine(
         check_keys(user, "write", channel.vhost, destination.exchange.name, *further_keys)
     route = channel.vhost.routing.route(destination.exchange, destination.key, properties, further_keys)
     return route.queues, properties
+
+
+def refuse_delay(channel: Channel, queues: Sequence[Queue], properties: Properties) -> None:
+    """Raise PreconditionFailed if RabbitMQ would delay the message.  Only its quorum queues do that."""
+    for queue in queues:
+        if queue.kind == QUORUM:
+            refuse_missing(OF_A_MESSAGE, properties.headers, queue.name, channel.vhost.name, channel.vhost.version)
 
 
 def check_properties(properties: Properties, user: User | None) -> None:

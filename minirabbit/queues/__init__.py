@@ -13,9 +13,11 @@ In reading order:
     sparing.py        the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles;  death_history.py: the entries of that history
     letter_encoding.py the headers, the address and the body of a dead letter
-    quorum_queue.py   a queue with a delivery limit;  weighted_messages.py: its two priorities in RabbitMQ 4.2
+    quorum_queue.py   a queue with a delivery limit;  returns.py: what counts for that limit
+    weighted_messages.py its two priorities in RabbitMQ 4.2;  strict_messages.py: its 32 priorities since 4.3
     leniency.py       warnings where a quorum queue of RabbitMQ is stricter
     arguments.py      all x-arguments, with the texts of refusals;  expiration.py: the same for one property
+    missing_features.py the arguments and headers of RabbitMQ 4.3 and 4.4 that are refused
     timers.py         what has to be done at a certain moment
     host.py           what a queue asks of the server around it;  queue_types.py: which class a declaration makes
 """

@@ -18,6 +18,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from minirabbit.errors import PreconditionFailed
+from minirabbit.queues.missing_features import OF_A_CONSUMER, OF_A_QUEUE, refuse_missing
 from minirabbit.versions import Version
 from minirabbit.wire.erlang_terms import type_name
 
@@ -183,6 +184,12 @@ def check_declaration(
         arguments = dict(arguments)
         _check(ARGUMENTS, queue, {LEADER_LOCATOR: arguments.pop(LEADER_LOCATOR)}, QUORUM)
     _check(ARGUMENTS, queue, arguments, kind)
+    refuse_missing(OF_A_QUEUE, arguments, name, virtual_host, version)
+    if not version.has_classic_v1:
+        if "x-queue-mode" in arguments:
+            raise PreconditionFailed(f"invalid arg 'x-queue-mode' for {queue}: RabbitMQ 4.3 has removed it")
+        if arguments.get("x-queue-version") == 1:
+            raise PreconditionFailed(f"invalid arg 'x-queue-version' for {queue}: RabbitMQ 4.3 has removed version 1")
 
     if kind == QUORUM:
         for property_name, is_set in (
@@ -219,12 +226,14 @@ def default_type_of(metadata: Mapping[str, Any]) -> str:
     return DEFAULT_TYPES[value]
 
 
-def check_consumer(name: str, virtual_host: str, kind: str, arguments: Mapping[str, Any]) -> int:
+def check_consumer(name: str, virtual_host: str, kind: str, arguments: Mapping[str, Any], version: Version) -> int:
     """Refuse arguments that Basic.Consume cannot have on a queue of that kind.  Returns the priority, 0 if none is given.
 
     Raises PreconditionFailed.
     """
     _check(CONSUMER_ARGUMENTS, f"queue '{name}' in vhost '{virtual_host}'", arguments, kind)
+    if kind == QUORUM:
+        refuse_missing(OF_A_CONSUMER, arguments, name, virtual_host, version)
     return int(arguments.get("x-priority", 0))
 
 

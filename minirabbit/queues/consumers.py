@@ -275,7 +275,11 @@ def _waiting_order(consumer: Consumer) -> float:
 
 
 def requeue_in_turn(
-    returned: Mapping[Queue, list[Entry]], channel_prefetch: ChannelPrefetch | None, *, channel_closed: bool = False
+    returned: Mapping[Queue, list[Entry]],
+    channel_prefetch: ChannelPrefetch | None,
+    *,
+    channel_closed: bool = False,
+    nacked: bool = False,
 ) -> None:
     """Requeue deliveries of a channel, whose consumers the caller wakes afterwards.
 
@@ -283,11 +287,12 @@ def requeue_in_turn(
     give up its place.  So the freed places are reserved until all messages are back.
 
     channel_closed   the client did not ask for the requeue
+    nacked           it asked with Basic.Nack or Basic.Recover, and not with Basic.Reject
     """
     if channel_prefetch is not None:
         channel_prefetch.is_reserved = channel_prefetch.unacked >= channel_prefetch.limit
     for queue, entries in returned.items():
-        queue.requeue(entries, channel_closed=channel_closed)
+        queue.requeue(entries, channel_closed=channel_closed, nacked=nacked)
     if channel_prefetch is not None:
         channel_prefetch.is_reserved = False
 

@@ -50,7 +50,7 @@ def dead_letter_of(
     old_history = history_to_continue(message, version)
     death = new_death(message, queue, reason, now_ms)  # its count is 1
     history = _with_death(old_history, death)
-    return encode_letter(message, history, exchange, routing_key, is_first_death=not old_history)
+    return encode_letter(message, history, exchange, routing_key, version, is_first_death=not old_history)
 
 
 def _with_death(history: list[Death], death: Death) -> list[Death]:

@@ -28,7 +28,7 @@ class Entry:
     position        its order among the messages of its priority, given at the first delivery; 0 before that
     expires_at_ms   when its time to live ends; 0 if it has none
     redelivered     whether it may have been delivered before
-    delivery_count  how many deliveries failed
+    delivery_count  how often it came back; a quorum queue packs two counts into it (returns.py)
     large_header    the header that counts for the memory alarm (large_headers.py); None if it is small
     is_paged_out    it was delivered, and `message` is only a placeholder now (paged_out.py)
     """

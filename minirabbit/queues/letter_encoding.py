@@ -8,12 +8,18 @@ from typing import Any
 
 from minirabbit.message import Message, address_of
 from minirabbit.queues.death_history import Death, cache_history
+from minirabbit.versions import Version
 from minirabbit.wire.properties import cc_keys, changed, properties_of, without_bcc
 from minirabbit.wire.types import with_entries
 
 
 def encode_letter(
-    message: Message, history: list[Death], exchange: str, routing_key: str | None, is_first_death: bool
+    message: Message,
+    history: list[Death],
+    exchange: str,
+    routing_key: str | None,
+    version: Version,
+    is_first_death: bool,
 ) -> Message:
     """Return a message's dead letter, with this history in its headers.  Without a `routing_key` it keeps its own keys."""
     # Collect the changes to the headers; None removes a header.  Further headers sum up the last death, and the first.
@@ -25,6 +31,8 @@ def encode_letter(
         if is_first_death:
             changes["x-first-death-" + name] = value
     changes["x-delivery-count"] = None  # it counted in a quorum queue that the message has left
+    if version.nack_releases:
+        changes["x-acquired-count"] = None
     if routing_key is not None:
         changes |= {"CC": None, "BCC": None}
 

@@ -153,7 +153,7 @@ class Queue(TrackedQueue):
         # Most messages are `plain`: they have neither a time to live nor a priority of their own.
         if self.rules.has_message_limits or not properties.plain:
             entry.expires_at_ms = self.rules.expiry_of(properties, self.host.now_ms)
-            entry.priority = self._effective_priority(properties.priority) if properties.priority else 0
+            entry.priority = self._effective_priority(properties.priority) if properties.has_priority else 0
 
         # While the disk is full, the log refuses messages.  A dead letter still gets in: no publisher would send it again.
         if self.survives_restart and message.persistent:
@@ -197,11 +197,11 @@ class Queue(TrackedQueue):
             self.drop_expired()
         return entry
 
-    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False) -> None:
+    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False, nacked: bool = False) -> None:
         """Make messages ready again, and deliver them at once.  That cannot wait for `wake`: a closed channel calls none."""
         returned = list(entries)
         consumers = {entry.consumer: None for entry in returned}  # in order, so that a simulation can be repeated
-        super().requeue(returned, channel_closed=channel_closed)
+        super().requeue(returned, channel_closed=channel_closed, nacked=nacked)
 
         # Their consumers compete for them too.  If one has no room after all, `subscribers.next()` stalls it again.
         for consumer in consumers:
@@ -232,7 +232,7 @@ class Queue(TrackedQueue):
         message = read_paged_out(entry)
         if message is None:
             # A quorum queue's `handle_failure` might drop the message again, so the plain one counts the failure.
-            TrackedQueue.handle_failure(self, entry, channel_closed=False)
+            TrackedQueue.handle_failure(self, entry, channel_closed=False, nacked=False)
             self.enqueue(entry)  # `read_back` will mark it as redelivered
         else:
             self._dead_letter(message, reason)
@@ -375,7 +375,7 @@ class Queue(TrackedQueue):
     def recover(self, recovered: Recovered) -> None:
         """Take over what the log held for the queue when the server stopped."""
         for priority, numbers in recovered.numbers.items():
-            self.ready.recover(numbers, min(priority, self.max_priority))
+            self.ready.recover(numbers, priority)
             self.ready_count += len(numbers)
         self.ready_bytes = recovered.bytes
         self.paged_out_bytes = recovered.bytes

@@ -108,11 +108,11 @@ class PagedOutNumbers:
 class ReadyMessages:
     """The ready messages of a queue, or of one priority in it, as one line."""
 
-    __slots__ = ("_at_once", "_priority", "_queue", "_sizes", "paged_out", "resident", "returned", "returned_paged_out")
+    __slots__ = ("_at_once", "_queue", "_sizes", "paged_out", "priority", "resident", "returned", "returned_paged_out")
 
     def __init__(self, queue: Queue, priority: int = 0) -> None:
         self._queue = queue
-        self._priority = priority
+        self.priority = priority
         self._at_once = READ_MIN
         self.returned: list[Entry] = []
         self.returned_paged_out: list[tuple[int, int]] = []  # a heap of the positions and numbers of those paged out
@@ -160,6 +160,11 @@ class ReadyMessages:
             self._queue.paged_out_bytes += len(entry.message.body)
         else:
             heappush(self.returned, entry)
+
+    def move_returned_to(self, other: ReadyMessages) -> None:
+        """Hand the returned messages to another line, which has none."""
+        other.returned, self.returned = self.returned, []
+        other.returned_paged_out, self.returned_paged_out = self.returned_paged_out, []
 
     def recover(self, numbers: array[int], priority: int = 0) -> None:
         """Take over what the log held when the server stopped."""
@@ -219,7 +224,7 @@ class ReadyMessages:
         read = queue.host.store.read(numbers, queue.number, self._at_once * READ_BYTES_EACH)
         self._at_once = min(2 * self._at_once, READ_MAX)
         queue.paged_out_bytes -= sum(len(message.body) for message, _, _ in read)
-        return [queue.read_back(message, expiry, deliveries, self._priority) for message, expiry, deliveries in read]
+        return [queue.read_back(message, expiry, deliveries, self.priority) for message, expiry, deliveries in read]
 
     def page_out(self) -> Message | None:
         """Keep only the number of a message that will leave late, and return the message, or None if none can go."""
@@ -327,12 +332,17 @@ class PriorityMessages:
 
     def _line(self, priority: int) -> ReadyMessages:
         """The line of that priority, which is about to get a message."""
-        self.filled |= 1 << priority
-        line = self.lines.get(priority)
+        rank = self._rank_of(priority)
+        self.filled |= 1 << rank
+        line = self.lines.get(rank)
         if line is None:
             line = ReadyMessages(self._queue, priority)
-            self.lines[priority] = line
+            self.lines[rank] = line
         return line
+
+    def _rank_of(self, priority: int) -> int:
+        """Return the key of a priority in `lines`.  A higher one leaves first."""
+        return priority
 
     def add(self, entry: Entry) -> None:
         """Put a message at the end of its priority."""

@@ -108,15 +108,19 @@ class TrackedQueue(WorkQueue):
             if self.persistent_count and entry.message.persistent:
                 self.persistent_count -= 1
 
-    def handle_failure(self, entry: Entry, channel_closed: bool) -> bool:
+    def handle_failure(self, entry: Entry, channel_closed: bool, nacked: bool) -> bool:
         """Count a failed delivery, also in the log, and return True.  A deleted queue forgets it, and returns False."""
         if self.deleted:
             self.forget(entry)
             return False
-        entry.delivery_count += 1
-        if entry.log_number:
-            self.store.note_delivery(entry.log_number, self.number, entry.delivery_count)
+        self.set_delivery_count(entry, entry.delivery_count + 1)
         return True
+
+    def set_delivery_count(self, entry: Entry, delivery_count: int) -> None:
+        """Record how often a message has come back, also in the log."""
+        entry.delivery_count = delivery_count
+        if entry.log_number:
+            self.store.note_delivery(entry.log_number, self.number, delivery_count)
 
     def purge(self) -> int:
         """Forget the ready messages, and return how many there were.  They do not become dead letters.

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from minirabbit.queues.queue import Queue
 
 NORMAL_MAX = 4
+NORMAL = 0
+"""The priority in the log of every message that is not HIGH."""
 HIGH = 2
 """The priority of a high message in the log, where 1 marks a held dead letter."""
 TURNS = 3

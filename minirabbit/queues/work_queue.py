@@ -126,14 +126,14 @@ class WorkQueue:
         self.record_delivery_ended(entry)
         self.drop(entry, REJECTED)
 
-    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False) -> None:
+    def requeue(self, entries: Iterable[Entry], *, channel_closed: bool = False, nacked: bool = False) -> None:
         """Make messages ready again, because the client has given them back or its channel has closed."""
         for entry in entries:
             if entry.consumer is not None:
                 entry.consumer.unacked -= 1
             self.record_delivery_ended(entry)
             entry.consumer = None
-            gets_retry = self.handle_failure(entry, channel_closed)
+            gets_retry = self.handle_failure(entry, channel_closed, nacked)
             if gets_retry:
                 entry.redelivered = True  # warns the next consumer that the work may have been done already
                 self.enqueue(entry)
@@ -172,5 +172,5 @@ class WorkQueue:
         """Drop the first messages if their time to live has ended.  Return whether a live one is first now."""
 
     @abstractmethod
-    def handle_failure(self, entry: Entry, channel_closed: bool) -> bool:
+    def handle_failure(self, entry: Entry, channel_closed: bool, nacked: bool) -> bool:
         """Count a failed delivery, and return True.  Or give up on the message, remove it, and return False."""

@@ -90,6 +90,11 @@ class Properties:
     persistent: bool
     """Whether the message survives a restart, in a durable queue."""
 
+    @property
+    def has_priority(self) -> bool:
+        """Whether the publisher has given a priority, which may be 0."""
+        return "priority" in self.__dict__
+
     @cached_property
     def headers(self) -> Table:
         """The headers, decoded when they are first asked for.  Raises SyntaxFault."""

@@ -45,13 +45,13 @@ def make_broker(definitions=None, store=None, **settings):
     return broker
 
 
-def broker_on(disk, after_ms=0):
+def broker_on(disk, after_ms=0, **settings):
     """A started broker with a real message log on a simulated disk.  The log's own timers never fire."""
     definitions = Definitions(disk, "definitions")
     log = MessageLog(disk, "messages", definitions, later=lambda seconds, callback: None, on_broken=pytest.fail)
     clock = ManualClock()
     clock.ms += after_ms
-    broker = Broker(make_settings(), clock=clock, random=Random(1), store=log, definitions=definitions)
+    broker = Broker(make_settings(**settings), clock=clock, random=Random(1), store=log, definitions=definitions)
     broker.recover()
     return broker
 

@@ -21,6 +21,7 @@ class Properties:
     def __init__(self, expiration: str | None = None, priority: int = 0) -> None:
         self.expiration = expiration
         self.priority = priority
+        self.has_priority = bool(priority)
         self.plain = expiration is None and not priority
 
 

@@ -141,8 +141,8 @@ def test_what_makes_no_difference_is_not_compared(changes):
 
 def test_a_consumer_may_have_a_priority_and_it_is_a_number():
     with pytest.raises(PreconditionFailed) as caught:
-        check_consumer("jobs", "/", "classic", {"x-priority": "a"})
-    assert (check_consumer("jobs", "/", "classic", {"x-priority": -5}), caught.value.text) == (
+        check_consumer("jobs", "/", "classic", {"x-priority": "a"}, DEFAULT_VERSION)
+    assert (check_consumer("jobs", "/", "classic", {"x-priority": -5}, DEFAULT_VERSION), caught.value.text) == (
         -5,
         "PRECONDITION_FAILED - invalid arg 'x-priority' for queue 'jobs' in vhost '/': \"expected integer, got longstr\"",
     )

@@ -203,10 +203,15 @@ def test_a_disk_that_takes_nothing_refuses_persistent_messages_only(host):
     assert [*publish(queue, "a", persistent=True), *publish(queue, "b")] == [False, True]
 
 
-@pytest.mark.parametrize("arguments", [{}, {"max_priority": 9}, {"queue_type": "quorum", "delivery_limit": 9}])
-def test_the_first_few_are_those_that_leave_next_and_they_stay(host, arguments, monkeypatch):
+LIMITED = {"queue_type": "quorum", "delivery_limit": 9}
+
+
+@pytest.mark.parametrize(
+    ("arguments", "version"), [({}, "4.2"), ({"max_priority": 9}, "4.2"), (LIMITED, "4.2"), (LIMITED, "4.4")]
+)
+def test_the_first_few_are_those_that_leave_next_and_they_stay(host, arguments, version, monkeypatch):
     monkeypatch.setattr("minirabbit.queues.quorum_queue.counted", lambda message, _: message)  # these have no header
-    host.version = VERSIONS["4.2"]
+    host.version = VERSIONS[version]
     for seed in range(200):
         random = Random(seed)
         queue = host.queue(durable=True, **arguments)
