@@ -10,7 +10,7 @@ from durable.disk import Disk
 from lab.compose.images import version_of
 from lab.compose.service import LOOPBACK, YES, Network, Service
 from lab.compose.variables import ComposeError
-from minirabbit.definitions.deprecated import GLOBAL_QOS, MASTER_LOCATOR, TRANSIENT_QUEUES
+from minirabbit.definitions.deprecated import DENIED_SINCE_4_3
 from minirabbit.settings.environment import config_files, with_variables
 from minirabbit.settings.options import OPTIONS
 from serving.config import Given
@@ -32,7 +32,6 @@ BITNAMI = {
 }
 """The setting and the default of each of Bitnami's variables."""
 BITNAMI_FILE = "/bitnami/rabbitmq/conf/custom.conf"
-DENIED_SINCE_4_3 = (TRANSIENT_QUEUES, GLOBAL_QOS, MASTER_LOCATOR)
 
 PORTS = {
     r"listeners\.tcp\..+": "port",
@@ -115,13 +114,14 @@ def _of_tag(service: Service) -> list[Given]:
     version = version_of(image)
     if version < (4, 0):
         return []
-    settings = {"rabbitmq_version": "4.2"}
-    if version >= (4, 3):
-        settings |= {f"deprecated_features.permit.{name}": "false" for name in DENIED_SINCE_4_3}
-        service.notes.append(f"denies {', '.join(DENIED_SINCE_4_3)} as RabbitMQ 4.3 does; the rest is 4.2's")
-    elif version < (4, 2):
-        service.notes.append("behaves as RabbitMQ 4.2")
-    return [Given(name, [value], f"the image {image}") for name, value in settings.items()]
+    if version < (4, 3):
+        name = "4.2"
+        if version < (4, 2):
+            service.notes.append("behaves as RabbitMQ 4.2")
+    else:
+        name = "4.3" if version == (4, 3) else "4.4"
+        service.notes.append(f"behaves as RabbitMQ {name}, which denies {', '.join(DENIED_SINCE_4_3)} by default")
+    return [Given("rabbitmq_version", [name], f"the image {image}")]
 
 
 def _of_bitnami(variables: dict[str, str]) -> list[Given]:

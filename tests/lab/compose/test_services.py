@@ -138,21 +138,23 @@ def test_rabbitmq_takes_its_mounted_settings_and_definitions(translate, tmp_path
 @pytest.mark.parametrize(
     ("image", "version", "denied"),
     [
-        ("rabbitmq:3.13.7-alpine", None, 0),
-        ("rabbitmq:4.0", "4.2", 0),
-        ("localhost:5000/rabbitmq:4.2.5-management@sha256:0123", "4.2", 0),
-        ("rabbitmq:4.3", "4.2", 3),
-        ("rabbitmq:4.10", "4.2", 3),
-        ("rabbitmq:4-management", "4.2", 3),
-        ("rabbitmq:latest", "4.2", 3),
-        ("localhost:3000/rabbitmq", "4.2", 3),
+        ("rabbitmq:3.13.7-alpine", None, False),
+        ("rabbitmq:4.0", "4.2", False),
+        ("localhost:5000/rabbitmq:4.2.5-management@sha256:0123", "4.2", False),
+        ("rabbitmq:4.3", "4.3", True),
+        ("rabbitmq:4.3.6-alpine", "4.3", True),
+        ("rabbitmq:4.4", "4.4", True),
+        ("rabbitmq:4.10", "4.4", True),
+        ("rabbitmq:4-management", "4.4", True),
+        ("rabbitmq:management", "4.4", True),
+        ("localhost:3000/rabbitmq", "4.4", True),
     ],
 )
 def test_the_tag_of_rabbitmqs_image_chooses_the_version(translate, image, version, denied):
     found = translate(f"      mq: {{image: '{image}'}}")
     settings = found.document["mq"].get("settings", {})
-    assert (settings.pop("rabbitmq_version", None), list(settings.values())) == (version, ["false"] * denied)
-    assert any("the rest is 4.2's" in note for note in found.notes) == bool(denied)
+    assert settings == ({"rabbitmq_version": version} if version else {})
+    assert any("denies transient_nonexcl_queues" in note for note in found.notes) == denied
 
 
 def test_a_mounted_file_wins_over_the_tag(translate):
