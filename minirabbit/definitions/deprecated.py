@@ -29,7 +29,7 @@ INSTEAD = {
 }
 """The features that can be denied, each with what its user is told."""
 DENIED_SINCE_4_3 = (TRANSIENT_QUEUES, GLOBAL_QOS, MASTER_LOCATOR)
-"""These are denied unless the settings permit them."""
+"""The features that RabbitMQ 4.3 and later deny unless the settings permit them."""
 ABSENT = ("amqp_address_v1", "amqp_filter_set_bug", "ram_node_type")
 """Deprecated features that minirabbit never had, so nothing needs to be refused."""
 
