@@ -1,4 +1,4 @@
-"""What an upgrade to RabbitMQ 4.3 would break."""
+"""What an upgrade to RabbitMQ 4.4 would break."""
 
 import pika
 import pytest
@@ -6,13 +6,7 @@ import pytest
 
 @pytest.fixture
 def mini_settings():
-    return {
-        "rabbit": {
-            "rabbitmq_version": "4.2",
-            "deprecated_features.permit.transient_nonexcl_queues": False,
-            "deprecated_features.permit.global_qos": False,
-        }
-    }
+    return {"rabbit": {"rabbitmq_version": "4.4"}}
 
 
 def test_a_queue_that_is_not_durable_is_refused(rabbit_url):
