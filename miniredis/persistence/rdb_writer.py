@@ -212,7 +212,7 @@ def _string(value: bytes | bytearray, encoding: Encoding) -> Iterator[bytes]:
 def _list(value: List, encoding: Encoding) -> Iterator[bytes]:
     """Yield a list as the nodes of a quicklist.
 
-    A small list is one listpack, unless it has an element that Redis 7 and 8 would pack differently (see listpack.py).
+    A small list is one listpack, unless it has an element that releases of Redis pack differently (see listpack.py).
     """
     if value.encoding == "listpack" and listpack.UNPORTABLE_LENGTHS.isdisjoint(map(len, value)):
         nodes = [(quicklist.PACKED, encoding.listpack(value))]

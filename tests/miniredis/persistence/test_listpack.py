@@ -90,6 +90,16 @@ def test_each_kind_of_corruption_has_its_name(packed, reason):
 @pytest.mark.parametrize(
     ("length", "back"), [(16_378, "7fff"), (16_378, "00ffff"), (2_097_146, "7fffff"), (2_097_146, "00ffffff")]
 )
-def test_the_back_lengths_of_redis_7_and_of_redis_8_are_both_read(length, back):
+def test_the_short_and_the_padded_back_length_are_both_read(length, back):
     entry = b"\xf0" + length.to_bytes(4, "little") + b"x" * length + bytes.fromhex(back)
     assert listpack.decode(listpack.join([entry, listpack.encode_entry(b"b")])) == [b"x" * length, b"b"]
+
+
+@pytest.mark.parametrize(
+    ("length", "back"), [(16_377, "7ffe"), (16_378, "00ffff"), (16_379, "018080"), (2_097_146, "00ffffff")]
+)
+def test_a_back_length_is_padded_where_redis_pads_it(length, back):
+    text = b"x" * length
+    entry = listpack.encode_entry(text)
+    assert entry == b"\xf0" + length.to_bytes(4, "little") + text + bytes.fromhex(back)
+    assert listpack.entry_size(text) == len(entry)
