@@ -17,7 +17,7 @@ from cli.words import PASS_ALL, Group, import_server
 
 @click.group(cls=Group)
 def redis() -> None:
-    """miniredis, a Redis 7.2 or 7.4 with replicas, Sentinel and Cluster."""
+    """miniredis, a Redis 8 without modules, with replicas, Sentinel and Cluster."""
 
 
 @redis.command(

@@ -1,6 +1,6 @@
 """A service of Redis, Valkey or Sentinel, as the lines of its configuration file.
 
-    Bitnami's variables ── the mounted file ── the arguments of the command          a later line wins
+    the tag ── Bitnami's variables ── the mounted file ── the arguments of the command          a later line wins
 
 Source: `docker-entrypoint.sh` of redis and valkey/valkey; `libredis.sh` and the `*-env.sh` of Bitnami.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Any
 
-from lab.compose.images import plain_name
+from lab.compose.images import plain_name, version_of
 from lab.compose.service import LOOPBACK, YES, Network, Service
 from lab.compose.variables import ComposeError
 from lab.logins import last_values
@@ -69,6 +69,8 @@ def read(service: Service) -> None:
     words = service.arguments()
     if "--sentinel" in words or (service.words and service.words[0].endswith("-sentinel")):
         service.kind = "sentinel"
+    if service.kind == "redis":  # a sentinel has no such setting
+        service.settings += of_tag(service)
     if service.image.is_bitnami and not (service.words and service.words[0].endswith(("-server", "-sentinel"))):
         service.settings += _of_bitnami(service)
     else:
@@ -123,6 +125,17 @@ def table_of(service: Service, network: Network) -> dict[str, Any]:
     service.check(SENTINEL_OPTIONS if service.kind == "sentinel" else OPTIONS, settings)
     lines = [" ".join([each.name, *map(quote_if_needed, each.words)]) for each in settings]
     return {"lines": lines} if lines else {}
+
+
+def of_tag(service: Service) -> list[Given]:
+    """Return the setting for the version in the image's tag, if that is before Redis 8.  Valkey calls itself Redis 7.2."""
+    image = service.description["image"]
+    version = version_of(image)
+    if "valkey" in plain_name(image) or version < (7, 4):
+        return [Given("redis-version", ["7.2"], f"the image {image}")]
+    if version < (8, 0):
+        return [Given("redis-version", ["7.4"], f"the image {image}")]
+    return []
 
 
 def _file(service: Service, path: str | None) -> list[Given]:

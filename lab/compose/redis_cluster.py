@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from lab.compose import commands
 from lab.compose.files import Description, command_of
 from lab.compose.mounts import Mounts
+from lab.compose.redis import of_tag
 from lab.compose.service import LOOPBACK, YES, Network, Service
 from lab.compose.variables import ComposeError
 from serving.words import quote_if_needed
@@ -77,6 +78,7 @@ def tables_of(service: Service) -> Tables:
     names = {port: service.nodes[port] for port in (*shape.nodes, *shape.standalone)}
     password = service.environment.get("PASSWORD")
     lines = ["appendonly yes", *([f"requirepass {quote_if_needed(password)}"] if password else [])]
+    lines += [" ".join([each.name, *each.words]) for each in of_tag(service)]
     for port, name in names.items():
         tables[name] = {"kind": "redis", "port": service.published(port), "lines": lines}
         if port in shape.nodes:

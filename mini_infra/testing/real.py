@@ -53,6 +53,8 @@ def become_redis(settings: Pairs, *mode: str) -> NoReturn:
     secret_names = {option.name for option in _redis_options.OPTIONS.options if option.secret}
     words = []
     for name, value in settings:  # a configuration file comes first, and has no name
+        if name == "redis-version":  # the real server has no such setting
+            continue
         if name == "file":
             words.append(value)
         elif name in secret_names:

@@ -167,9 +167,13 @@ class Failover:
         # added: the time between the master's pings, and the node timeout that it took to notice the failure.
         factor = settings.cluster_replica_validity_factor
         limit_ms = 1000 * settings.repl_ping_replica_period + (factor + 1) * self.cluster.timeout_ms
-        obstacle = "its data is too old" if factor and self._data_age_ms() > limit_ms else ""
+        obstacle = ""
+        if self.engine.replication.has_gap:
+            obstacle = "it has stopped before a write of its master; see INFO replication"
+        elif factor and self._data_age_ms() > limit_ms:
+            obstacle = "its data is too old; see cluster-replica-validity-factor"
         if obstacle and obstacle != self._obstacle:
-            logger.warning("Currently unable to failover: %s; see cluster-replica-validity-factor", obstacle)
+            logger.warning("Currently unable to failover: %s", obstacle)
         self._obstacle = obstacle
         return not obstacle
 

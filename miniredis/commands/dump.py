@@ -62,7 +62,7 @@ def restore(db: Database, key: bytes, ttl: bytes, payload: bytes, *options: byte
     if not replace and db.find_to_write(key) is not None:
         raise RedisError("BUSYKEY Target key name already exists.")
     at_ms = integer(ttl)
-    if at_ms < 0:
+    if at_ms < 0 and not db.engine.replaying:  # Redis 7.4 passes on a time that has overflowed
         raise RedisError("ERR Invalid TTL value, must be >= 0")
     if not is_intact(payload):
         raise RedisError("ERR DUMP payload version or checksum are wrong")

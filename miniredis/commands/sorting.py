@@ -140,7 +140,11 @@ def _check_patterns(session: Session, options: _Options, request: Request) -> No
     if session.engine.cluster:
         for option, pattern in options.reading_keys:
             if not _stays_in_slot(pattern, key):
-                reason = " when keys formed by the pattern may be in different slots" if session.engine.is_7_4 else ""
+                reason = (
+                    " when keys formed by the pattern may be in different slots"
+                    if session.engine.is_at_least_7_4
+                    else ""
+                )
                 raise RedisError(f"ERR {option} option of SORT denied in Cluster mode{reason}.")
     if not session.account.may_read_any_key(COMMANDS[name], request):
         option, _ = options.reading_keys[0]

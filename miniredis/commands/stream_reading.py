@@ -68,7 +68,7 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
             count = integer(words[at + 1])
             reading.count = count if count > 0 else ALL
         elif option == b"BLOCK":
-            if session.in_script and not session.engine.is_7_4:  # 7.4 lets it time out at once
+            if session.in_script and not session.engine.is_at_least_7_4:  # 7.4 lets it time out at once
                 raise RedisError(
                     b"ERR %b command is not allowed with BLOCK option from scripts" % session.engine.request[0]
                 )

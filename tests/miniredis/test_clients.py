@@ -45,7 +45,7 @@ def test_redis_py_reads_every_shape_of_reply(client):
     assert client.smembers("set") == {"x"}
     assert client.lrange("l", 0, -1) == ["a", "b", "c"]
     assert 0 < client.ttl("s") <= 100
-    assert client.info("server")["redis_version"].startswith("7.2")
+    assert client.info("server")["redis_version"].startswith("8.2")
     assert client.config_get("maxmemory") == {"maxmemory": "0"}
     assert sorted(client.scan_iter("*")) == ["h", "l", "s", "set", "z"]
     with pytest.raises(redis.ResponseError, match="WRONGTYPE"):
@@ -100,15 +100,9 @@ def test_redis_py_consumes_a_stream_in_a_group(client):
     assert (client.xack("s", "g", entry_id), client.xinfo_groups("s")[0]["lag"]) == (1, 0)
 
 
-def test_redis_py_refuses_its_cache_with_the_default_version(port):
-    caching = redis.Redis(port=port, protocol=3, cache_config=CacheConfig())
-    with caching, pytest.raises(redis.ConnectionError, match=r"7\.4"):
-        caching.get("k")
-
-
-def test_with_version_7_4_redis_py_answers_from_its_cache_until_a_key_changes_or_a_field_expires():
+def test_redis_py_answers_from_its_cache_until_a_key_changes_or_a_field_expires():
     with (
-        mini_redis("--redis-version", "7.4") as peer,
+        mini_redis() as peer,
         redis.Redis(port=peer.port) as client,
         redis.Redis(port=peer.port, protocol=3, cache_config=CacheConfig()) as caching,
     ):

@@ -41,7 +41,7 @@ class Disagreement(Exception):
 def compare(seed: int, steps: int, control: RawClient) -> None:
     """Let four clients send `steps` random requests to both servers.  Raises Disagreement."""
     random = Random(seed)
-    ours = Redis(enable_debug_command="yes")
+    ours = Redis(enable_debug_command="yes", redis_version="7.2")
     control.call(b"CLIENT", b"UNPAUSE")
     control.call(b"FLUSHALL")
     control.call(b"CONFIG", b"SET", b"notify-keyspace-events", b"")

@@ -24,12 +24,12 @@ MORE_WRITES = "XREADGROUP GROUP g dan CLAIM 0 STREAMS x >; XGROUP CREATE empty g
 LINES = [line.strip() for line in (WRITES + NEWER_WRITES + MORE_WRITES).replace("\n", ";").split(";") if line.strip()]
 UNSUPPORTED = {
     "MSETEX 1 k 1": ("MSETEX", None),
-    "BITOP DIFF k bits inverse": ("DIFF of BITOP", None),
-    "ZUNIONSTORE k 1 z AGGREGATE COUNT": ("COUNT of ZUNIONSTORE", None),
-    "XADD k MAXLEN ~ 5 ACKED * a 1": ("ACKED of XADD", None),
-    "XTRIM k MAXLEN 0 DELREF": ("DELREF of XTRIM", None),
+    "BITOP DIFF k bits inverse": ("BITOP", None),
+    "ZUNIONSTORE k 1 z AGGREGATE COUNT": ("ZUNIONSTORE", None),
+    "XADD k MAXLEN ~ 5 ACKED * a 1": ("XADD", None),
+    "XTRIM k MAXLEN 0 DELREF": ("XTRIM", None),
     "XACKDEL k g IDS 1 1": ("XACKDEL", None),
-    "XADD k IDMP p 1 * a 1": ("IDMP of XADD", "idempotent producers"),
+    "XADD k IDMP p 1 * a 1": ("XADD", "idempotent producers"),
     "XCFGSET k IDMP-DURATION 5": ("XCFGSET", "XCFGSET"),
     "XNACK k g FAIL IDS 1 1": ("XNACK", "XNACK"),
     "ARSET k 0 a": ("ARSET", "an array"),

@@ -117,9 +117,8 @@ def replicate(chapters: list[ModuleType], seed: int, count: int, master: RawClie
     write_a_third(3)
     compare("the cut")
     assert field(master, "sync_full") == "1"
-    # Redis passes on a RESTORE whose time has overflowed, and no replica takes it.
     failed = re.findall(r"cmdstat_(\S+):.*failed_calls=[1-9]", ask(replica, "INFO commandstats").decode())
-    assert set(failed) <= {"restore"}, f"seed {seed}: these commands have failed on the replica: {failed}"
+    assert not failed, f"seed {seed}: these commands have failed on the replica: {failed}"
 
 
 def main() -> None:

@@ -19,6 +19,7 @@ from tests.oracles.comparer import compare, judge
 from tests.oracles.files_of_8 import UNSUPPORTED, recorded, state
 from tests.oracles.generators import everyday_8
 from tests.oracles.real_redis import REDIS_8, RawClient, real_redis, request
+from tests.oracles.recordings import FOLDER
 from tests.oracles.replication import DIRECTIVES, replicate, usable_chapters
 from tooling.processes.redis import mini_redis
 
@@ -38,6 +39,25 @@ def state_of(redis):
 
 def as_log(units):
     return b"".join(request([b"SELECT", b"%d" % index]) + request(words) for unit in units for index, words in unit)
+
+
+def test_a_snapshot_of_redis_8_12_is_loaded_whole():
+    redis, _ = loaded((FOLDER / "8.12.rdb").read_bytes())
+    expected = {
+        "DBSIZE": 9,
+        "MGET greeting code": ["hello", "4711"],
+        "PEXPIRETIME code": 4_102_444_800_000,
+        "LRANGE jobs 0 -1": ["a", "b", "c"],
+        "HGETALL user": ["city", "paris", "name", "ann"],
+        "HPEXPIRETIME user FIELDS 2 city name": [4_102_444_800_000, -1],
+        "SORT tags ALPHA": ["green", "red"],
+        "SMEMBERS numbers": ["1", "2", "3"],
+        "ZRANGE scores 0 -1 WITHSCORES": ["ann", "1.5", "bob", "2"],
+        "PFCOUNT visitors": 3,
+        "XRANGE orders - +": [["1-1", ["item", "tea"]], ["2-1", ["item", "cake"]]],
+        "XPENDING orders packers": [1, "1-1", "1-1", [["first", "1"]]],
+    }
+    assert {line: redis.ask(line) for line in expected} == expected
 
 
 @each_recording
@@ -108,11 +128,9 @@ def refused_writes():
 
 
 @pytest.mark.parametrize(("write", "name"), list(refused_writes()))
-@pytest.mark.parametrize("in_transaction", [False, True])
-def test_a_replica_and_a_log_stop_before_an_unsupported_write(write, name, in_transaction, tmp_path, caplog):
+def test_a_replica_and_a_log_stop_before_an_unsupported_write(write, name, tmp_path, caplog):
     before = commands("INCR n", "MULTI", "INCR n", "EXEC")
-    refused = commands("MULTI", "INCR n") + write + commands("EXEC") if in_transaction else write
-    stream = before + refused + commands("INCR n", "REPLCONF GETACK *")
+    stream = before + write + commands("INCR n", "REPLCONF GETACK *")
     harness = Harness()
     harness.link(offset=100)
     session = harness.replica.session

@@ -99,7 +99,8 @@ def test_every_directive_is_known_with_the_same_default(real):
     differing = {
         name: ours.get(name) for name, text in theirs.items() if ours.get(name) != text and name not in ELSEWHERE
     }
-    assert differing == {"appendonly": "yes", "appendfsync": "always"}  # so that no acknowledged write is lost
+    # These differ so that no acknowledged write is lost.
+    assert differing == {"appendonly": "yes", "appendfsync": "always", "propagation-error-behavior": "panic"}
 
 
 def test_every_directive_takes_and_refuses_the_same(real):
@@ -119,6 +120,6 @@ def test_info_has_the_same_fields_in_the_same_order(real):
         lines = re.findall(rb"^(# \w+|[a-z_0-9]+):?", reply.partition(b"\r\n")[2], re.MULTILINE)
         return [line.decode() for line in lines if not re.match(rb"cmdstat_|errorstat_|latency_percentiles_", line)]
 
-    theirs, ours = names(real.call(b"INFO", b"everything")), names(Redis()("INFO", "everything"))
+    theirs, ours = names(real.call(b"INFO", b"everything")), names(Redis(redis_version="7.2")("INFO", "everything"))
     assert [name for name in ours if name not in FIELDS_OF_7_2] == theirs
     assert [name for name in ours if name in FIELDS_OF_7_2] == FIELDS_OF_7_2

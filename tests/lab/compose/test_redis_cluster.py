@@ -38,7 +38,7 @@ def test_the_command_that_would_create_the_cluster_names_its_nodes_or_else_all_j
 
 def test_a_node_announces_what_the_lab_says_and_keeps_its_published_bus(translate):
     flags = "--cluster-enabled yes --cluster-announce-ip 10.0.0.9 --cluster-announce-hostname a --cluster-port 7777"
-    assert translate(f"  a: {{image: valkey/valkey, command: {flags}, ports: ['17:7777']}}").document == {
+    assert translate(f"  a: {{image: redis, command: {flags}, ports: ['17:7777']}}").document == {
         "a": {"kind": "redis", "port": 0, "bus_port": 17, "lines": ["cluster-enabled yes"], "cluster": {"nodes": ["a"]}}
     }
 
@@ -49,7 +49,8 @@ def test_bitnami_s_creator_names_the_nodes_and_is_dropped_if_it_is_none_of_them(
     common = f"image: bitnamilegacy/{server}-cluster, environment: [{prefix}_PASSWORD=pw, '{prefix}_NODES=a,b'"
     found = translate(f"  a: {{{common}]}}\n  b: {{{common}]}}\n  init: {{{common}, {prefix}_CLUSTER_CREATOR=yes]}}")
     assert clusters_of(found) == [{"nodes": ["a", "b"], "replicas": 1}]
-    lines = ["cluster-enabled yes", "requirepass pw", "appendonly yes"]
+    version = ["redis-version 7.2"] if server == "valkey" else []
+    lines = [*version, "cluster-enabled yes", "requirepass pw", "appendonly yes"]
     assert {name: table["lines"] for name, table in found.document.items()} == {"a": lines, "b": lines}
     assert found.notes == ["Forming a cluster with 1 master of a and b, as init would"]
 

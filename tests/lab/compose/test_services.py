@@ -24,6 +24,21 @@ def test_an_image_is_known_under_any_registry_and_tag(image, kind):
     assert image_named(image).kind == kind
 
 
+@pytest.mark.parametrize(
+    ("image", "lines"),
+    [
+        ("redis:6.2", ["redis-version 7.2"]),
+        ("redis:7.2.4", ["redis-version 7.2"]),
+        ("redis:7-alpine", ["redis-version 7.4"]),
+        ("valkey/valkey:9", ["redis-version 7.2"]),
+        ("redis:8", None),
+        ("redis:alpine", None),
+    ],
+)
+def test_the_tag_chooses_the_version_that_redis_reports(translate, image, lines):
+    assert translate(f"  cache: {{image: '{image}'}}").document["cache"].get("lines") == lines
+
+
 def test_all_that_is_not_started_or_not_honoured_is_named(translate):
     assert translate("""
       cache: {image: redis, mem_limit: 1g, ports: ["7001:8001"], volumes: ["data:/data"], command: --unixsocket /s}
@@ -113,7 +128,7 @@ secrets: {pw: {file: pw}}
         services, {"pw": "w\n", "b.env": "VALKEY_REPLICATION_MODE=replica\nVALKEY_PRIMARY_HOST=a"}
     ).document.values()
     assert a["lines"] == ['rename-command KEYS ""', "requirepass w", "appendonly yes"]
-    assert b["lines"] == ["replicaof 127.0.0.1 {a.port}", "appendonly yes", "maxclients 9"]
+    assert b["lines"] == ["redis-version 7.2", "replicaof 127.0.0.1 {a.port}", "appendonly yes", "maxclients 9"]
 
 
 def test_rabbitmq_takes_its_mounted_settings_and_definitions(translate, tmp_path):

@@ -195,7 +195,7 @@ async def test_sort_may_read_keys_of_its_own_slot(cluster):
     await a("RPUSH bar 1 2", "MSET {bar}1 9 {bar}2 8")
     assert await a("SORT bar BY {bar}* GET #") == [b"2", b"1"]
     assert {await a(f"SORT bar BY {pattern}") for pattern in ("{b}*", "bar*", "*{bar}", "{bar*}")} == {
-        "ERR BY option of SORT denied in Cluster mode."
+        "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
     }
 
 

@@ -6,7 +6,7 @@ from miniredis.cluster import messages
 from miniredis.cluster.cluster import TICK_MS
 from miniredis.cluster.messages import Type
 from miniredis.keyspace.slots import slot_range
-from miniredis.replication.replica import CONNECTED
+from miniredis.replication.replica import CONNECTED, Gap
 from tests.miniredis.cluster.bench import EPOCH, TIMEOUT_MS, Bench
 
 # -- PFAIL --------------------------------------------------------------------------------------------------------------
@@ -225,6 +225,13 @@ def test_a_master_without_slots_is_not_replaced():
 
 def test_a_replica_with_no_failover_starts_no_election():
     assert time_to_election_ms(orphan(cluster_replica_no_failover=True)) is None
+
+
+def test_a_replica_that_has_stopped_before_a_write_starts_no_election_and_tells_its_rivals():
+    bench = orphan()
+    bench.engine.replication.replica.gap = Gap.LATER_WRITES
+    assert time_to_election_ms(bench) is None
+    assert "myself,slave,nofailover" in bench.redis.ask("CLUSTER NODES")
 
 
 @pytest.mark.parametrize(("age_s", "runs"), [(31, True), (33, False), (None, False)])

@@ -40,7 +40,7 @@ def test_the_keyspace_is_counted():
     redis = Redis()
     redis("SET", "a", "1", "PX", "5000")
     redis("SET", "b", "1")
-    assert fields(redis, "keyspace") == {"db0": "keys=2,expires=1,avg_ttl=5000"}
+    assert fields(redis, "keyspace") == {"db0": "keys=2,expires=1,avg_ttl=5000,subexpiry=0"}
 
 
 def test_calls_errors_and_hits_are_counted_and_reset():

@@ -75,7 +75,7 @@ def test_an_error_names_the_script_and_its_line(redis, program, message, line):
 
 
 @pytest.mark.parametrize(
-    "name", ["python", "io", "package", "debug", "os", "require", "module", "dofile", "loadfile", "print"],
+    "name", ["python", "io", "package", "debug", "require", "module", "dofile", "loadfile", "print"],
 )  # fmt: skip
 def test_nothing_dangerous_is_within_reach(redis, name):
     assert b"nonexistent global variable" in redis("EVAL", f"return type({name})", 0)

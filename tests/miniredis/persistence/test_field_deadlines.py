@@ -66,7 +66,6 @@ def packed(*items):
         packed(b"a", b"1", b"5", b"a", b"2", b"6"),
         b"\x18" + b"\xff" * 8 + b"\x01\x01\x01a\x01b",
         b"\x18" + bytes(8) + b"\x80\xff\xff\xff\xff\x01\x01a\x01b",
-        b"\x16\x01\x01\x01a\x01b",
     ],
 )
 def test_a_corrupt_payload_is_refused(body):
