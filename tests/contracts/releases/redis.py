@@ -8,7 +8,8 @@ from types import SimpleNamespace
 from chaos.planted import Change
 from miniredis.commands import sets
 from miniredis.keyspace.slots import key_slot
-from tests.contracts.releases.cases import History, Misread, both_ways
+from miniredis.persistence import rdb_writer
+from tests.contracts.releases.cases import Guard, History, Misread, both_ways
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask, contents, field
@@ -175,7 +176,13 @@ def run_cluster(old, new, folder):
 
 HISTORIES = both_ways("the {} master fails", History(run, covers=("command *",)))
 HISTORIES["a cluster reshards and fails over"] = History(run_cluster)
-GUARDS = []
+GUARDS = [
+    # These are only read, or refused.  The writer chooses among the older types.
+    Guard(
+        ("snapshot: newest=*", "snapshot types and opcodes: 33", "snapshot types and opcodes: 24[12]"),
+        rdb_writer.type_of,
+    ),
+]
 PLANTED_BUGS = {
     "SPOP is passed on in words that the release lacks": Misread(
         "the new master fails",
