@@ -50,6 +50,7 @@ class Wait:
     refused_reply  the reply inside EXEC and scripts, if it differs from `timeout_reply`
     arguments      the arguments with which the command is run again, if they are not those of the request
     needs_keys     the command is also run again if a key is removed or changes its type, so that it can fail
+    retry_ms       the command is also run again after this time, because time alone may change its result; 0 means never
     spent_us       what counts in INFO and the slow log: the time before the wait, and the wait itself for DEBUG SLEEP
     """
 
@@ -60,6 +61,7 @@ class Wait:
     refused_reply: Any = UNSET
     arguments: Request | None = None
     needs_keys: bool = False
+    retry_ms: int = 0
     spent_us: int = 0
 
     def final_reply(self) -> Any:
@@ -80,6 +82,7 @@ class Blocked:
     database: Database
     wait: Wait
     timer: Timer | None
+    retry_timer: Timer | None = None
 
 
 def timeout_ms(text: bytes, now_ms: int) -> int:
@@ -127,7 +130,10 @@ class BlockedClients:
         database = session.database
         if wait.arguments is not None:
             request = (request[0], *wait.arguments)
-        self.sessions[session] = Blocked(command, request, database, wait, timer)
+        blocked = Blocked(command, request, database, wait, timer)
+        self.sessions[session] = blocked
+        if wait.retry_ms:
+            self._retry_later(blocked, wait.retry_ms)
 
         for key in wait.keys:
             # A plain dict gets slow at finding its first key when many keys have left at its front.
@@ -138,6 +144,18 @@ class BlockedClients:
             self.by_slot.add(wait.keys[0], session)
         session.block()
 
+    def _retry_later(self, blocked: Blocked, delay_ms: int) -> None:
+        """Wake the keys of `blocked` after a delay.  All clients in their lines then try again, so the order stays fair."""
+
+        def wake() -> None:
+            for key in blocked.wait.keys:
+                blocked.database.wake(key)
+            self.engine.end_unit()
+
+        if blocked.retry_timer is not None:
+            blocked.retry_timer.cancel()
+        blocked.retry_timer = self.engine.call_later(delay_ms / 1000, wake)
+
     def leave(self, session: Session) -> Blocked | None:
         """Take `session` out of every line.  Return what it waited for, or None if it was not waiting."""
         blocked = self.sessions.pop(session, None)
@@ -145,6 +163,8 @@ class BlockedClients:
             return None
         if blocked.timer is not None:
             blocked.timer.cancel()
+        if blocked.retry_timer is not None:
+            blocked.retry_timer.cancel()
         if self.engine.cluster is not None and blocked.wait.keys:
             self.by_slot.remove(blocked.wait.keys[0], session)
 
@@ -252,6 +272,8 @@ class BlockedClients:
         if engine.pending:
             engine.propagate_pending()
         if isinstance(reply, Wait):
+            if reply.retry_ms:
+                self._retry_later(blocked, reply.retry_ms)
             return
 
         self.leave(session)

@@ -4,6 +4,7 @@ import importlib
 
 CHAPTERS = (
     "strings",
+    "bounded_counter",
     "bitmaps",
     "hyperloglog",
     "lists",
@@ -19,6 +20,7 @@ CHAPTERS = (
     "stream_groups",
     "stream_reading",
     "stream_pending",
+    "stream_deleting",
     "stream_info",
     "keys",
     "sorting",

@@ -77,13 +77,18 @@ def parse_fields(
     return fields
 
 
-def counted_keys(position: int) -> Callable[[Request], Sequence[bytes]]:
-    """Return a key finder for `keys=` of a command.  The word at `position` says how many keys follow it."""
+def counted_keys(position: int, step: int = 1) -> Callable[[Request], Sequence[bytes]]:
+    """Return a key finder for `keys=` of a command.  The word at `position` says how many keys follow it.
+
+    With a `step` of 2, each key is followed by its value.
+    """
 
     def find(request: Request) -> Sequence[bytes]:
         count = parse_integer(request[position]) if len(request) > position else None
-        if count is None or not 0 < count < len(request) - position:
+        if count is None or count <= 0:
             return ()
-        return request[position + 1 : position + 1 + count]
+        first = position + 1
+        keys = request[first : first + step * count : step]
+        return keys if len(keys) == count else ()
 
     return find

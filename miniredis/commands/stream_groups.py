@@ -110,8 +110,9 @@ def xgroup_create(db: Database, key: bytes, name: bytes, id_text: bytes, *words:
         db.invalidate(key)  # a new key concerns WATCH and the clients' caches, whereas a new group does not
     if name in stream.groups:
         raise RedisError("BUSYGROUP Consumer Group name already exists")
-    group = Group(name, last_id, options.entries_read)
+    group = Group(name, last_id)
     stream.groups[name] = group
+    _set_entries_read(db, stream, group, options.entries_read)
     db.metadata_changed(key, "xgroup-create", group=group)
     return OK
 
@@ -128,9 +129,24 @@ def xgroup_setid(db: Database, key: bytes, name: bytes, id_text: bytes, *words: 
         group.last_id = stream.last_id
     else:
         group.last_id = parse_bound(id_text)  # as in Redis, SETID also accepts `-` and `+`, and CREATE does not
-    group.entries_read = options.entries_read
+    _set_entries_read(db, stream, group, options.entries_read)
     db.metadata_changed(key, "xgroup-setid", group=group)
     return OK
+
+
+def _set_entries_read(db: Database, stream: Stream, group: Group, entries_read: int) -> None:
+    """Set the counter of `group`.  As in Redis 8, it is capped at the number of entries that the stream has ever had."""
+    engine = db.engine
+    if entries_read <= stream.entries_added or engine.loading:  # the log restores whatever the group had
+        group.entries_read = entries_read
+        return
+
+    # An older server has no cap, so the log gets the result.
+    group.entries_read = stream.entries_added
+    _, subcommand, key, name, id_text, *_ = engine.request
+    make_stream = [b"MKSTREAM"] if subcommand.upper() == b"CREATE" else []
+    counter = (b"ENTRIESREAD", b"%d" % group.entries_read)
+    engine.propagate_instead(db.index, (b"XGROUP", subcommand, key, name, id_text, *make_stream, *counter))
 
 
 @command("XGROUP DESTROY key group", WRITE, since="5.0.0")

@@ -5,7 +5,7 @@ the idle time back to zero.  So if two consumers claim the same entry at once, o
 
 XCLAIM has a second use.  XREADGROUP is logged as an XCLAIM of each entry, whose LASTID moves the group to that entry.
 
-Source: Redis 7.2 `t_stream.c`.  Next: stream_info.py.
+Source: Redis 7.2 `t_stream.c`.  Next: stream_deleting.py.
 """
 
 from __future__ import annotations

@@ -6,7 +6,10 @@ position, and each entry goes to one consumer of the group.
 Both wait as BLPOP does (clients/blocking.py): when an entry arrives, the waiting commands run again in the order of their
 arrival.  So the consumer that has waited longest gets the entry.
 
-Source: Redis 7.2 `t_stream.c`, xreadCommand.  Next: stream_pending.py.
+With CLAIM, which came with Redis 8.4, XREADGROUP first takes over the pending entries that have been idle for too long.  So
+one loop serves both new entries and retries.  Such a reader also wakes when a pending entry has become idle enough.
+
+Source: Redis 7.2 `t_stream.c`, xreadCommand; for CLAIM, the replies of redis-server 8.8.  Next: stream_pending.py.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from miniredis.commands.clients import milliseconds
 from miniredis.commands.stream_groups import log_delivery, log_position, log_redelivery, read_group, seen_consumer
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, integer
-from miniredis.values.stream_blocks import Entry
+from miniredis.values.stream_blocks import Entry, with_history
 from miniredis.values.stream_groups import Consumer, Delivery, Group
 from miniredis.values.stream_ids import ID_MAX, StreamId, format_id, parse_id
 from miniredis.values.streams import ALL, Stream
@@ -32,13 +35,15 @@ if TYPE_CHECKING:
     from miniredis.database import Database
     from miniredis.session import Session
 
-OPTION_WORDS = {b"COUNT": 2, b"BLOCK": 2, b"GROUP": 3, b"NOACK": 1}
+OPTION_WORDS = {b"COUNT": 2, b"BLOCK": 2, b"GROUP": 3, b"NOACK": 1, b"CLAIM": 2}
 """The options before STREAMS, and how many words each takes, its name included."""
 
 WITH_GROUP = " in XREADGROUP with GROUP option"  # the end of the NOGROUP error
 
 NEW_ENTRIES = ID_MAX
 """What XREADGROUP makes of the id `>`."""
+
+RETRY_MIN_MS = 100  # a waiting reader looks for idle entries at most this often, so that `CLAIM 0` does not spin
 
 
 @dataclass(slots=True)
@@ -52,6 +57,7 @@ class Reading:
     group: bytes | None = None
     consumer: bytes = b""
     no_ack: bool = False
+    min_idle_ms: int | None = None  # None: do not claim
 
 
 def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
@@ -78,6 +84,10 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
         elif option == b"GROUP":
             reading.group = words[at + 1]
             reading.consumer = words[at + 2]
+        elif option == b"CLAIM":
+            reading.min_idle_ms = integer(words[at + 1], "ERR min-idle-time is not an integer or out of range")
+            if reading.min_idle_ms < 0:
+                raise RedisError("ERR min-idle-time must be a positive integer")
         else:  # NOACK
             reading.no_ack = True
         at += OPTION_WORDS[option]
@@ -175,7 +185,8 @@ def _position(db: Database, key: bytes, id_text: bytes) -> StreamId:
 
 
 @command(
-    "XREADGROUP <GROUP group consumer> [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]",
+    "XREADGROUP <GROUP group consumer> [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] "
+    "STREAMS key [key ...] id [id ...]",
     WRITE | BLOCKING,
     since="5.0.0",
     keys=stream_keys,
@@ -185,7 +196,7 @@ def xreadgroup(session: Session, *words: bytes) -> Any:
     reading = _REMEMBERED.get(words)
     if reading is None or session.in_script:  # a script may not use BLOCK
         return _read_groups(session.database, _parse_and_remember(session, words))
-    if reading.id_texts != (b">",) or reading.no_ack or reading.group is None:
+    if reading.id_texts != (b">",) or reading.no_ack or reading.min_idle_ms is not None or reading.group is None:
         return _read_groups(session.database, reading)
 
     # The usual request asks for new entries of one stream.  These are the steps of `_read_groups` for that case.
@@ -195,7 +206,7 @@ def xreadgroup(session: Session, *words: bytes) -> Any:
     db.engine.replaced = True  # the log gets the effects and not the request
     db.engine.keyspace_hits += 1
     consumer = seen_consumer(db, key, group, reading.consumer)
-    entries = _deliver_new(db, key, stream, group, consumer, reading)
+    entries = _deliver_new(db, key, stream, group, consumer, reading, reading.count)
     if entries:
         db.metadata_changed(key, None, 1, group)
         return encoded_nested_map(key, entries, session.protocol)
@@ -222,17 +233,30 @@ def _read_groups(db: Database, reading: Reading) -> Any:
         if position != NEW_ENTRIES:
             found.append((key, _deliver_again(db, key, stream, group, consumer, position, reading.count)))
             db.metadata_changed(key, None, 1, group)
-        elif entries := _deliver_new(db, key, stream, group, consumer, reading):
+            continue
+        if reading.min_idle_ms is None:
+            entries = _deliver_new(db, key, stream, group, consumer, reading, reading.count)
+        else:
+            entries = _claim_idle(db, key, stream, group, consumer, reading.min_idle_ms, reading.count)
+            new_entries = _deliver_new(db, key, stream, group, consumer, reading, reading.count - len(entries))
+            entries += [with_history(entry, idle_ms=0, deliveries=0) for entry in new_entries]
+        if entries:
             found.append((key, encoded_array(entries)))
             db.metadata_changed(key, None, 1, group)
-    return found or _nothing_new(reading)
+
+    if found:
+        return found
+    if reading.min_idle_ms is None:
+        return _nothing_new(reading)
+    groups = [group for _, _, group, _ in sources]
+    return _nothing_new(reading, _until_idle_ms(groups, reading.min_idle_ms, db.now_ms))
 
 
-def _nothing_new(reading: Reading) -> Any:
+def _nothing_new(reading: Reading, retry_ms: int = 0) -> Any:
     """Return the result of an XREADGROUP that has found no entries: nil, or with BLOCK a Wait."""
     if reading.timeout_ms is None:
         return NULL_ARRAY
-    return Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True)
+    return Wait(reading.keys, reading.timeout_ms, Stream, needs_keys=True, retry_ms=retry_ms)
 
 
 def _group_position(id_text: bytes) -> StreamId:
@@ -247,12 +271,12 @@ def _group_position(id_text: bytes) -> StreamId:
 
 
 def _deliver_new(
-    db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, reading: Reading
+    db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, reading: Reading, count: int
 ) -> list[Entry]:
     """Return the entries after the group's last id, move the group past them, and make them pending unless NOACK is set."""
     if group.last_id >= stream.last_id:
         return []
-    ids, entries = stream.after(group.last_id, reading.count)
+    ids, entries = stream.after(group.last_id, count)
     if not ids:
         return []
 
@@ -286,6 +310,52 @@ def _deliver_again(
             found.append(Encoded(entry))
             delivery_count = min(group.pending[entry_id].count + 1, INT64_MAX)
             delivery = Delivery(consumer, db.now_ms, delivery_count)
-            group.pending[entry_id] = delivery
+            group.deliver_again(entry_id, delivery)
             log_redelivery(db, key, group, entry_id, delivery)
     return found
+
+
+# -- CLAIM ------------------------------------------------------------------------------------------------------------
+
+
+def _claim_idle(
+    db: Database, key: bytes, stream: Stream, group: Group, consumer: Consumer, min_idle_ms: int, count: int
+) -> list[bytes]:
+    """Give `consumer` up to `count` entries that have been idle long enough, the most idle first, and return them."""
+    # Choose before anything changes, because with `CLAIM 0` a claimed entry is idle enough again at once.
+    now_ms = db.now_ms
+    chosen: list[tuple[StreamId, Entry]] = []
+    deleted = []
+    for at_ms, entry_id in group.time_index:
+        if len(chosen) == count or now_ms - at_ms < min_idle_ms:
+            break
+        entry = stream.get(entry_id)
+        if entry is None:
+            deleted.append((at_ms, entry_id))
+        else:
+            chosen.append((entry_id, entry))
+
+    # A deleted entry stays pending, as in Redis.  It leaves the index, so that the next read need not skip it again.
+    for pair in deleted:
+        group.time_index.remove(pair)
+
+    claimed = []
+    for entry_id, entry in chosen:
+        former = group.pending[entry_id]
+        count_before = min(former.count, INT64_MAX)
+        claimed.append(with_history(entry, now_ms - former.at_ms, count_before))
+        delivery = Delivery(consumer, now_ms, min(count_before + 1, INT64_MAX))
+        group.deliver(entry_id, delivery)
+        consumer.active_ms = now_ms
+        log_delivery(db, key, group, entry_id, delivery)
+    return claimed
+
+
+def _until_idle_ms(groups: list[Group], min_idle_ms: int, now_ms: int) -> int:
+    """Return how long it takes until one of the `groups` may have an entry to claim."""
+    oldest_ms = now_ms  # even if nothing is pending yet, another consumer may get an entry at any moment
+    for group in groups:
+        if group.time_index:
+            at_ms, _ = group.time_index[0]
+            oldest_ms = min(oldest_ms, at_ms)
+    return max(oldest_ms + min_idle_ms - now_ms, RETRY_MIN_MS)

@@ -37,7 +37,8 @@ if TYPE_CHECKING:
 
 
 @command(
-    "XADD key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
+    "XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> "
+    "field value [field value ...]",
     WRITE | DENYOOM | FAST,
     since="5.0.0",
 )
@@ -99,9 +100,11 @@ def _add_with_options(db: Database, key: bytes, words: tuple[bytes, ...]) -> byt
     # Append, trim, and tell the log and the waiting readers.
     id_text = stream.append(entry_id, fields, size, engine.settings)
     db.changed(key, "xadd")
-    if options.strategy and options.apply(db, stream):
+    if options.policy:  # the trim then logs its own effects, which must follow the new entry
+        engine.propagate_instead(db.index, (b"XADD", key, id_text, *fields))
+    if options.strategy and options.apply(db, key, stream):
         db.changed(key, "xtrim", 0)  # a second event, but no further change
-    if engine.propagating:
+    if engine.propagating and not options.policy:
         logged = options.for_the_log(words, stream)
         if lowest != highest:  # the server has chosen the id
             logged[id_at] = id_text
@@ -213,9 +216,10 @@ def xdel(db: Database, key: bytes, *id_texts: bytes) -> int:
     return removed
 
 
-@command("XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]", WRITE, since="5.0.0")
+@command("XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]", WRITE, since="5.0.0")
 def xtrim(db: Database, key: bytes, *words: bytes) -> int:
-    """Remove the oldest entries of a stream and return their number.  O(N) in the blocks removed."""
+    """Remove the oldest entries of a stream and return their number.  O(N) in the blocks removed; with DELREF or
+    ACKED, in the entries that are looked at."""
     options = parse_trimming(words, adding=False)
     if options.end < len(words):
         raise SyntaxFault
@@ -223,7 +227,8 @@ def xtrim(db: Database, key: bytes, *words: bytes) -> int:
     stream = db.write(key, Stream)
     if stream is None:
         return 0
-    if removed := options.apply(db, stream):
+    if removed := options.apply(db, key, stream):
         db.changed(key, "xtrim", removed)
-        db.engine.propagate_instead(db.index, (b"XTRIM", key, *options.for_the_log(words, stream)))
+        if not options.policy:
+            db.engine.propagate_instead(db.index, (b"XTRIM", key, *options.for_the_log(words, stream)))
     return removed

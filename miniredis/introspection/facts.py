@@ -119,7 +119,7 @@ TIPS = {
     "nondeterministic_output request_policy:all_nodes response_policy:special":
         "latency|doctor latency|graph latency|histogram latency|history latency|latest",
     "request_policy:multi_shard": "mget",
-    "request_policy:multi_shard response_policy:all_succeeded": "mset",
+    "request_policy:multi_shard response_policy:all_succeeded": "mset msetex",
     "request_policy:all_shards response_policy:special nondeterministic_output": "randomkey",
     "nondeterministic_output request_policy:special response_policy:special": "scan",
     "request_policy:all_shards response_policy:agg_logical_and": "script|exists",
@@ -142,6 +142,7 @@ def tips(row: Command) -> list[str]:
 #   1            the word at position 1        1..-1    from there to the last     1..-1/2   every second of them
 #   1..1         from there to one word later: an end that is not negative counts from the first key
 #   2#           a count at 2, then the keys   STORE>6  after the word STORE, looked for from position 6
+#   1#/2         a count at 1, then keys at every second word
 #   STREAMS>1/2  the first half of the words after STREAMS; /0 is all of them
 #   ?            the position cannot be described in this way
 #   RO RW OW RM  reads, reads and writes, overwrites, removes; access update insert delete: what happens to the value
@@ -155,13 +156,15 @@ KEY_SPECS = {
         "zrangebylex zrangebyscore zrank zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore "
         "xpending xrange xrevrange httl hpttl hexpiretime hpexpiretime digest",
     "1 RW access update":
-        "decr decrby getset hincrby hincrbyfloat incr incrby incrbyfloat move setbit zincrby",
+        "decr decrby getset hincrby hincrbyfloat incr incrby incrbyfloat increx move setbit zincrby",
     "1 RW update":
         "expire expireat geoadd hmset hset lset persist pexpire pexpireat setrange xack xclaim xsetid zadd "
         "hexpire hexpireat hpersist hpexpire hpexpireat hsetex",
     "1 RW insert": "append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd",
     "1 RO": "hexists hlen hstrlen llen scard sismember strlen type xlen zcard",
-    "1 RW delete": "hdel lrem ltrim srem xautoclaim xdel xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore",
+    "1 RW delete":
+        "hdel lrem ltrim srem xautoclaim xdel xdelex xtrim zrem zremrangebylex zremrangebyrank zremrangebyscore",
+    "1 RW update delete": "xackdel",
     "1 RW access delete": "getdel hgetdel lpop rpop spop zpopmax zpopmin",
     "1 RW access delete; 2 RW insert": "blmove brpoplpush lmove rpoplpush smove",
     "2 RO": "memory|usage object|encoding object|freq object|idletime object|refcount",
@@ -192,6 +195,7 @@ KEY_SPECS = {
     "1 RW delete variable_flags": "delex",
     "1..1 RO access": "lcs",
     "1..-1/2 OW update": "mset",
+    "1#/2 OW update": "msetex",
     "1..-1/2 OW insert": "msetnx",
     "1..-1 RW access !a cached cardinality may be written": "pfcount",
     "2 RW access": "pfdebug",
@@ -247,7 +251,7 @@ class KeySpec:
 
         find: dict[str, Any]
         if self.counted:
-            find = {"type": "keynum", "spec": {"keynumidx": 0, "firstkey": 1, "keystep": 1}}
+            find = {"type": "keynum", "spec": {"keynumidx": 0, "firstkey": 1, "keystep": self.step}}
         elif begin["type"] == "unknown":
             find = begin
         else:
@@ -265,10 +269,11 @@ class KeySpec:
         if begin is None or begin >= len(request):
             return ()
         if self.counted:
-            end = begin + 1 + int(request[begin])
-            if end > len(request):
+            first = begin + 1
+            counted = range(first, first + self.step * int(request[begin]), self.step)
+            if counted and counted[-1] >= len(request):
                 raise ValueError("fewer keys than their number says")
-            return range(begin + 1, end)
+            return counted
         last = len(request) + self.last if self.last < 0 else begin + self.last
         end = min(last + 1, len(request))
         return range(begin, end, self.step)
@@ -327,8 +332,6 @@ def _parse(text: str) -> KeySpec:
     flags = tuple(flag_words)
     if position == "?":
         return KeySpec(flags, note)
-    if position.endswith("#"):
-        return KeySpec(flags, note, index=int(position[:-1]), counted=True)
 
     if ">" in position:
         keyword, start = position.split(">")
@@ -338,6 +341,8 @@ def _parse(text: str) -> KeySpec:
         return KeySpec(flags, note, keyword=keyword, start_from=int(start), last=-1, limit=int(limit))
 
     position, _, step = position.partition("/")
+    if position.endswith("#"):
+        return KeySpec(flags, note, index=int(position[:-1]), step=int(step or 1), counted=True)
     first, _, last = position.partition("..")
     return KeySpec(flags, note, index=int(first), last=int(last or 0), step=int(step or 1))
 

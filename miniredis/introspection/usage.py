@@ -19,9 +19,9 @@ INTEGERS = {
     "maxlen", "num-matches", "numkeys", "numlocal", "numreplicas", "offset", "protover", "rank",
     "seconds", "start", "stop", "end", "timeout", "ttl", "version", "min-match-len", "client-id", "limit", "bit",
     "frequency", "samples", "columns", "precision", "weight", "entries-added", "entries-read", "min-idle-time", "ms",
-    "numfields", "maxage", "slot", "start-slot", "end-slot",
+    "numfields", "numids", "integer", "maxage", "slot", "start-slot", "end-slot",
 }  # fmt: skip
-DOUBLES = {"score", "longitude", "latitude", "radius", "width", "height", "min-score", "max-score"}
+DOUBLES = {"float", "score", "longitude", "latitude", "radius", "width", "height", "min-score", "max-score"}
 KEYS = {"key", "key1", "key2", "newkey", "source", "destination", "destkey", "sourcekey"}
 
 REPEATED_WORDS = re.compile(r"\[([^\[\]]+) \.\.\.\]")

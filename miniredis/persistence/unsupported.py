@@ -18,11 +18,11 @@ from miniredis.wire.requests import Request
 
 
 def _stream_options(request: Request) -> Sequence[bytes]:
-    """Return the words of XADD or XTRIM up to the first option that Redis 7 lacks, or up to the id."""
+    """Return the words of XADD up to the first option that this server lacks, or up to the id."""
     at = 2  # after the name and the key
     while at < len(request) - 1:
         option = request[at].upper()
-        if option == b"NOMKSTREAM":
+        if option in (b"NOMKSTREAM", b"KEEPREF", b"DELREF", b"ACKED"):
             at += 1
         elif option in (b"MAXLEN", b"MINID", b"LIMIT"):
             has_operator = request[at + 1] in (b"=", b"~")  # as in MAXLEN ~ 1000
@@ -38,11 +38,8 @@ def _after_keys(request: Request) -> Sequence[bytes]:
     return request[3 + key_count :]
 
 
-OF_STREAMS = {b"KEEPREF", b"DELREF", b"ACKED", b"IDMP", b"IDMPAUTO"}
 NEW_OPTIONS: dict[str, tuple[set[bytes], Callable[[Request], Sequence[bytes]]]] = {
-    "bitop": ({b"DIFF", b"DIFF1", b"ANDOR", b"ONE"}, lambda request: request[1:2]),
-    "xadd": (OF_STREAMS, _stream_options),
-    "xtrim": (OF_STREAMS, _stream_options),
+    "xadd": ({b"IDMP", b"IDMPAUTO"}, _stream_options),
     "zinterstore": ({b"COUNT"}, _after_keys),
     "zunionstore": ({b"COUNT"}, _after_keys),
 }

@@ -62,6 +62,11 @@ def encode_entry(id_text: bytes, fields: Sequence[bytes]) -> Entry:
     return b"\r\n".join(lines)
 
 
+def with_history(entry: Entry, idle_ms: int, deliveries: int) -> bytes:
+    """Return `entry` as XREADGROUP CLAIM sends it: with its idle time and the number of its earlier deliveries."""
+    return b"*4%b:%d\r\n:%d\r\n" % (entry.removeprefix(b"*2"), idle_ms, deliveries)
+
+
 def fields_of(entry: Entry) -> list[bytes]:
     """Return the names and values of an entry, in turn."""
     lines = entry.split(b"\r\n")

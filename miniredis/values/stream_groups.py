@@ -67,6 +67,7 @@ class Group:
     pending: dict[StreamId, Delivery] = field(default_factory=dict)
     _unsorted: dict[StreamId, None] = field(default_factory=dict)
     _sorted: SortedList = field(default_factory=SortedList)
+    _by_time: SortedList | None = None  # None until `time_index` is used
     counted_size: int = 0  # its part of the sum that `Stream.measure_groups` keeps
     _name_bytes: int = 0  # the total length of the consumers' names
 
@@ -81,6 +82,20 @@ class Group:
         self._sort()
         return consumer.sorted_ids
 
+    @property
+    def time_index(self) -> SortedList:
+        """The pairs (time of delivery, id) of the pending entries, the oldest first.
+
+        Only XREADGROUP CLAIM needs them, so other groups never pay for this list.  It removes the pairs of deleted entries.
+        """
+        if self._by_time is None:
+            self._by_time = SortedList((delivery.at_ms, entry_id) for entry_id, delivery in self.pending.items())
+        return self._by_time
+
+    def drop_time_index(self) -> None:
+        """Forget `time_index`, so that its next use builds it again."""
+        self._by_time = None
+
     def _sort(self) -> None:
         for entry_id in sorted(self._unsorted):
             self._sorted.add(entry_id)
@@ -92,15 +107,26 @@ class Group:
         if entry_id in self.pending:
             self.acknowledge(entry_id)
         self.pending[entry_id] = delivery
+        if self._by_time is not None:
+            self._by_time.add((delivery.at_ms, entry_id))
         self._unsorted[entry_id] = None
         if len(self._unsorted) > UNSORTED_MAX:
             self._sort()
+
+    def deliver_again(self, entry_id: StreamId, delivery: Delivery) -> None:
+        """Replace the time and the count of a pending entry that stays with its consumer."""
+        if self._by_time is not None:
+            self._by_time.discard((self.pending[entry_id].at_ms, entry_id))
+            self._by_time.add((delivery.at_ms, entry_id))
+        self.pending[entry_id] = delivery
 
     def acknowledge(self, entry_id: StreamId) -> bool:
         """Forget the delivery of an entry.  Returns whether the entry was pending."""
         delivery = self.pending.pop(entry_id, None)
         if delivery is None:
             return False
+        if self._by_time is not None:
+            self._by_time.discard((delivery.at_ms, entry_id))
         if len(self.pending) in CHECKED_LENGTHS:
             self._shrink(delivery.consumer)
         try:
@@ -114,6 +140,7 @@ class Group:
         """Give the memory of acknowledged entries back, if most are gone."""
         shrink(self._unsorted)
         if shrink(self.pending):
+            self.drop_time_index()
             # A list keeps its capacity too, if its items are deleted one by one.
             for sorted_ids in self._sorted, consumer.sorted_ids:
                 ids = list(sorted_ids)

@@ -11,6 +11,7 @@ Commands return plain values and never know which protocol their client speaks; 
     RedisError            -ERR ...                      -ERR ...
     float                 $3 0.1                        ,0.1
     LongDouble(x)         $n up to 17 decimals          ,up to 17 decimals
+    PrintedDouble(text)   $n the text                   ,the text
     bool                  :1                            #t
     dict                  *4 key value key value        %2 key value key value
     SetReply([...])       *2 ...                        ~2 ...
@@ -83,6 +84,16 @@ class LongDouble(float):
     def printed(self) -> bytes:
         text = b"%.17f" % self
         return text.rstrip(b"0").rstrip(b".")
+
+
+class PrintedDouble(LongDouble):
+    """A number that keeps its text, because that may have more digits than a float."""
+
+    def __init__(self, text: bytes) -> None:
+        self.text = text
+
+    def printed(self) -> bytes:
+        return self.text
 
 
 class Attributed:
@@ -180,16 +191,18 @@ def encoded_nested_map(key: bytes, elements: list[bytes], protocol: int) -> Enco
 
 
 def decode_nested(data: bytes) -> Any:
-    """Return the value of RESP that this server has encoded itself, and that holds only arrays and bulk strings."""
+    """Return the value of RESP that this server has encoded itself, of arrays, bulk strings and integers only."""
     source = BytesIO(data)
 
     def value() -> Any:
         line = source.readline()
-        size = int(line[1:])
+        number = int(line[1:])
+        if line.startswith(b"$"):
+            with_line_end = source.read(number + 2)
+            return with_line_end[:number]
         if line.startswith(b"*"):
-            return [value() for _ in range(size)]
-        with_line_end = source.read(size + 2)
-        return with_line_end[:size]
+            return [value() for _ in range(number)]
+        return number
 
     return value()
 
@@ -278,6 +291,7 @@ RESP2.update(
         bool: lambda value: b":1\r\n" if value else b":0\r\n",
         float: lambda value: encode_bulk(format_float(value)),
         LongDouble: lambda value: encode_bulk(value.printed()),
+        PrintedDouble: lambda value: encode_bulk(value.text),
         dict: lambda value: _array(_flat(value.items()), 2 * len(value), b"*", RESP2),
         SetReply: lambda value: _array(value, len(value), b"*", RESP2),
         Pairs: lambda value: _array(_flat_with_texts(value), 2 * len(value), b"*", RESP2),
@@ -300,6 +314,7 @@ RESP3.update(
         bool: lambda value: b"#t\r\n" if value else b"#f\r\n",
         float: lambda value: b",%b\r\n" % format_float(value),
         LongDouble: lambda value: b",%b\r\n" % value.printed(),
+        PrintedDouble: lambda value: b",%b\r\n" % value.text,
         dict: lambda value: _array(_flat(value.items()), len(value), b"%", RESP3),
         SetReply: lambda value: _array(value, len(value), b"~", RESP3),
         Pairs: lambda value: _array(value, len(value), b"*", RESP3),

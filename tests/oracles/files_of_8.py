@@ -23,12 +23,7 @@ from tests.waiting import until
 MORE_WRITES = "XREADGROUP GROUP g dan CLAIM 0 STREAMS x >; XGROUP CREATE empty g 0 MKSTREAM; XADD y 1 ACKED DELREF"
 LINES = [line.strip() for line in (WRITES + NEWER_WRITES + MORE_WRITES).replace("\n", ";").split(";") if line.strip()]
 UNSUPPORTED = {
-    "MSETEX 1 k 1": ("MSETEX", None),
-    "BITOP DIFF k bits inverse": ("DIFF of BITOP", None),
     "ZUNIONSTORE k 1 z AGGREGATE COUNT": ("COUNT of ZUNIONSTORE", None),
-    "XADD k MAXLEN ~ 5 ACKED * a 1": ("ACKED of XADD", None),
-    "XTRIM k MAXLEN 0 DELREF": ("DELREF of XTRIM", None),
-    "XACKDEL k g IDS 1 1": ("XACKDEL", None),
     "XADD k IDMP p 1 * a 1": ("IDMP of XADD", "idempotent producers"),
     "XCFGSET k IDMP-DURATION 5": ("XCFGSET", "XCFGSET"),
     "XNACK k g FAIL IDS 1 1": ("XNACK", "XNACK"),
@@ -53,7 +48,10 @@ def state(server):
 def write(server):
     """Send all LINES, and yield each after its reply."""
     known = {"$one": LIBRARY.format("one").encode(), "$two": LIBRARY.format("two").encode()}
+    is_8_8 = field(server, "redis_version") >= "8.8"
     for line in LINES:
+        if line.startswith("INCREX") and not is_8_8:
+            continue
         reply = server.call(*(known.get(word, word.encode()) for word in shlex.split(line)))
         assert not reply.startswith(b"-"), (line, reply)
         known["$reply"] = reply.partition(b"\r\n")[2][:-2]
@@ -89,7 +87,7 @@ def record(real, follower, folder):
         if ask(real, "PERSIST", key) is not None
     }
     for line in UNSUPPORTED if field(real, "redis_version") >= "8.8" else ():
-        before = ["FLUSHALL", "SET bits a", "SET inverse b", "ZADD z 1 a"]
+        before = ["FLUSHALL", "ZADD z 1 a"]
         before += ["XADD k 1 a 1", "XGROUP CREATE k g 0", "XREADGROUP GROUP g c STREAMS k >"] if line[0] == "X" else []
         for each in before:
             ask(real, each)

@@ -5,7 +5,7 @@ wrote to the log.  The requests are in the file, so a recording stays valid when
 
     python -m tests.oracles.recordings [chapter ...]      records again
 
-For that, redis-server 7.2.11 must be first on the PATH, or 8.8 for `hgetdel` and `everyday_8`.
+For that, redis-server 7.2.11 must be first on the PATH, or 8.8 for the generators that set NEEDS_8.
 `hash_expiry` needs `make real-redis` instead.
 """
 
@@ -25,7 +25,7 @@ from tests.oracles.comparer import Disagreement, Ours, judge, let_time_pass, ope
 from tests.oracles.witnesses import EVENTS, Witnesses, events, in_both_logs, log_of
 
 FOLDER = Path(__file__).parents[1] / "golden" / "redis"
-RECORDED = ("streams", "functions", "acl", "tracking", "hash_expiry", "hgetdel", "everyday_8")
+RECORDED = ("streams", "functions", "acl", "tracking", "hash_expiry", "hgetdel", "everyday_8", "strings_8", "streams_8")
 REQUESTS = 5000
 FIXED_DEADLINES = b"41024448"  # the first digits of the moments in 2100 that a generator names itself
 

@@ -17,7 +17,7 @@ from tests.miniredis.replication.harness import Harness, snapshot_of
 from tests.miniredis.replication.test_replica import commands, with_length
 from tests.oracles.comparer import compare, judge
 from tests.oracles.files_of_8 import UNSUPPORTED, recorded, state
-from tests.oracles.generators import everyday_8
+from tests.oracles.generators import everyday_8, streams_8, strings_8
 from tests.oracles.real_redis import REDIS_8, RawClient, real_redis, request
 from tests.oracles.replication import DIRECTIVES, replicate, usable_chapters
 from tooling.processes.redis import mini_redis
@@ -153,9 +153,10 @@ def test_after_each_refusal_a_replica_waits_and_then_asks_for_a_full_resync():
 @pytest.mark.slow
 @needs_redis_8
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_ours_answers_as_the_real_server_does(protocol):
-    with judge(everyday_8) as real:
-        compare(everyday_8, 10 + protocol, 1500, real, protocol)
+@pytest.mark.parametrize("chapter", [everyday_8, strings_8, streams_8], ids=["everyday", "strings", "streams"])
+def test_ours_answers_as_the_real_server_does(chapter, protocol):
+    with judge(chapter) as real:
+        compare(chapter, 10 + protocol, 1500, real, protocol)
 
 
 @pytest.mark.slow
@@ -167,4 +168,4 @@ def test_random_commands_leave_master_and_replica_alike():
         closing(RawClient(peer.port)) as ours,
     ):
         replicate(usable_chapters(real), 1, 150, real, ours)
-        replicate([everyday_8], 2, 600, ours, real)
+        replicate([everyday_8, strings_8, streams_8], 2, 600, ours, real)

@@ -19,7 +19,7 @@ COLUMNS = ("name", "arity", "flags", "first key", "last key", "step", "categorie
 COMMANDS_OF_7_2 = {"client|no-touch", "client|setinfo", "cluster|myshardid", "waitaof"}
 COMMANDS_OF_7_4 = {"hexpire", "hpexpire", "hexpireat", "hpexpireat", "hpersist", "httl", "hpttl", "hexpiretime",
                    "hpexpiretime"}  # fmt: skip
-COMMANDS_OF_8 = {"hgetdel", "hgetex", "hsetex", "delex", "digest"}
+COMMANDS_OF_8 = {"hgetdel", "hgetex", "hsetex", "delex", "digest", "increx", "msetex", "xackdel", "xdelex"}
 ROWS_OF_7_2 = {
     ("zrank", "arity"): "WITHSCORE",
     ("zrevrank", "arity"): "WITHSCORE",

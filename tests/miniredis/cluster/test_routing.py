@@ -63,7 +63,9 @@ def test_a_slot_without_an_owner_is_not_served():
     assert (redis.ask("GET bar"), redis.ask("GET foo")) == (NOT_SERVED, None)
 
 
-@pytest.mark.parametrize("lines", ["MGET bar {bar} foo", "SSUBSCRIBE bar foo", "MULTI; GET bar; GET foo; EXEC"])
+@pytest.mark.parametrize(
+    "lines", ["MGET bar {bar} foo", "SSUBSCRIBE bar foo", "MULTI; GET bar; GET foo; EXEC", "MSETEX 2 bar 1 foo 2"]
+)
 def test_all_keys_of_a_request_or_a_transaction_must_be_in_one_slot(lines):
     assert last_reply(node("e"), lines) == CROSSSLOT
 

@@ -11,9 +11,10 @@ from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.oracles.generators import streams
 
 
-def replayed(redis):
-    """Return a new server that has loaded the log of `redis`."""
-    again = Redis()
+def replayed(redis, into=None):
+    """Return a server, by default a new one, that has loaded the log of `redis`."""
+    again = into or Redis()
+    again.advance((redis.clock.us - again.clock.us) // 1000)
     again.engine.loading = True
     for unit in redis.written:
         for _, request in unit:

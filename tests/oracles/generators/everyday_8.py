@@ -48,14 +48,21 @@ def requests(random: Random) -> Iterator[list[bytes]]:
                 [[b"HSET", key, b"lasting", b"1"], [b"HPEXPIRE", key, SOON, b"FIELDS", b"2", *random.sample(FIELDS, 2)],
                  request],
                 [pick([[b"DEL", key], [b"PEXPIRE", key, SOON]]), request],
-                [[b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0", *request]],
-                [[b"WATCH", key], request, [b"MULTI"], request, [b"EXEC"]],
-                [[b"COMMAND", b"GETKEYSANDFLAGS", *request]],
-                [[b"ACL", b"SETUSER", b"ann", b"resetkeys", b"-@all", *pick(RULES).split()],
-                 [b"ACL", b"DRYRUN", b"ann", *request]],
+                *other_ways(random, key, request, RULES),
             ]
         )  # fmt: skip
         yield [b"HPEXPIRETIME", key, b"FIELDS", b"3", *FIELDS] if on_hash else [pick([b"GET", b"PEXPIRETIME"]), key]
+
+
+def other_ways(random: Random, key: bytes, request: list[bytes], rules: list[bytes]) -> list[list[list[bytes]]]:
+    """Return sequences that send `request` in a script or a transaction, or that ask for its keys or for permission."""
+    return [
+        [[b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0", *request]],
+        [[b"WATCH", key], request, [b"MULTI"], request, [b"EXEC"]],
+        [[b"COMMAND", b"GETKEYSANDFLAGS", *request]],
+        [[b"ACL", b"SETUSER", b"ann", b"resetkeys", b"-@all", *random.choice(rules).split()],
+         [b"ACL", b"DRYRUN", b"ann", *request]],
+    ]  # fmt: skip
 
 
 def _on_hash(random: Random, key: bytes) -> list[bytes]:

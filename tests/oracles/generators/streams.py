@@ -4,6 +4,7 @@ The clock is kept out.  Ids are given, or follow a last id that lies far in the 
 claim has set its time of delivery back by days.
 
 A block always has room for the largest entry.  With smaller blocks, Redis 7.2.4 sometimes answers with corrupt entries.
+ENTRIESREAD is never positive, because we cap it as Redis 8 does.  streams_8.py compares that.
 """
 
 import re
@@ -114,7 +115,7 @@ def _in_a_group(random: Random, key: bytes, now: int) -> list[bytes]:
     pick = random.choice
     group, consumer, idle = pick(GROUPS), pick(CONSUMERS), pick([b"0", b"0", b"-1", DAY_MS])
     ids = [_id(random, now) for _ in range(pick([1, 2, 4]))]
-    count, read = [b"COUNT", _count(random)], [b"ENTRIESREAD", pick([b"0", b"3", b"-1", b"-2"])]
+    count, read = [b"COUNT", _count(random)], [b"ENTRIESREAD", pick([b"0", b"0", b"-1", b"-2"])]
     reading = [
         b"XREADGROUP",
         b"GROUP",

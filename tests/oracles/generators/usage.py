@@ -55,8 +55,11 @@ def _rows() -> list[Command]:
     return [row for name, row in sorted(rows.items()) if row.flags & works_on_data and name not in left_out]
 
 
-OF_8 = f" | {IF_COMPARED}"
-ROWS = [(row, arguments_of(row.usage.replace(OF_8, ""), 1 + row.name.count("|"))) for row in _rows()]
+def _usage_of_7(row: Command) -> str:
+    return row.usage.replace(f" | {IF_COMPARED}", "").replace(" | DIFF | DIFF1 | ANDOR | ONE", "")
+
+
+ROWS = [(row, arguments_of(_usage_of_7(row), 1 + row.name.count("|"))) for row in _rows()]
 
 
 def generate(random: Random) -> list[bytes]:
