@@ -33,6 +33,7 @@ class Row(NamedTuple):
         str, ...
     ] = ()  # the request of each further client, which then gets one message for each request
     directives: tuple[str, ...] = ()  # if there are any, the cell gets new servers
+    since: tuple[int, ...] = ()  # the version of Redis that the options need, if the command itself is older
 
     @property
     def words(self) -> set[str]:
@@ -80,6 +81,7 @@ STRINGS = (
     Row("MGET members", daily=BOTH, stored="keyspace"),
     Row("MSET pairs", daily=SMALL, stored="keyspace"),
     Row("MSETNX key phrase new phrase", SMALL, after="DEL new"),
+    Row("MSETEX pair_count pairs EX ttl", stored="keyspace"),
     Row("STRLEN string"),
     Row("APPEND key phrase", before="COPY string key; APPEND key new"),
     Row("SETRANGE string offset phrase"),
@@ -90,6 +92,8 @@ STRINGS = (
     Row("INCRBY HITS number", SMALL, daily=SMALL),
     Row("DECRBY HITS number", SMALL),
     Row("INCRBYFLOAT TOTAL price", SMALL),
+    Row("INCREX HITS UBOUND 1000000 EX ttl ENX", SMALL, daily=SMALL),
+    Row("INCREX TOTAL BYFLOAT price UBOUND 1000000", SMALL),
     Row("LCS paragraphs"),
     Row("LCS paragraphs LEN"),
     Row("LCS paragraphs IDX"),
@@ -105,6 +109,10 @@ BITMAPS = (
     Row("BITOP OR key 7_bitmaps"),
     Row("BITOP XOR key bitmap bitmap2"),
     Row("BITOP NOT key bitmap"),
+    Row("BITOP DIFF key bitmap bitmap2", since=(8, 2)),
+    Row("BITOP DIFF1 key bitmap bitmap2", since=(8, 2)),
+    Row("BITOP ANDOR key 7_bitmaps", since=(8, 2)),
+    Row("BITOP ONE key 7_bitmaps", since=(8, 2)),
     Row("BITFIELD bitmap OVERFLOW SAT INCRBY u8 bit 1"),
     Row("BITFIELD_RO bitmap GET u8 bit"),
 )
@@ -281,6 +289,9 @@ STREAMS = (
     Row("XADD stream * event", daily=BOTH, replies=only_type),
     Row("XADD stream MAXLEN ~ length * event", daily=BOTH, replies=only_type),
     Row("XADD stream MAXLEN length new_id event"),
+    Row("XADD stream KEEPREF MAXLEN length new_id event", since=(8, 2)),
+    Row("XADD queue DELREF MAXLEN length new_id event", after=READ, since=(8, 2)),
+    Row("XADD queue ACKED MAXLEN length new_id event", before="XACK queue WORKERS oldest_id", after=READ, since=(8, 2)),
     Row("XLEN stream"),
     Row("XRANGE stream id + COUNT 10"),
     Row("XRANGE stream - +"),
@@ -288,6 +299,9 @@ STREAMS = (
     Row("XREAD COUNT 10 STREAMS stream id", daily=BOTH),
     Row("XDEL stream new_id", before="XADD stream new_id event"),
     on_a_copy("XTRIM key MINID middle_id", "stream", "XADD key new_id event"),
+    Row("XDELEX stream ACKED IDS 1 new_id", before="XADD stream new_id event"),
+    on_a_copy("XTRIM key MINID middle_id DELREF", "queue", "XADD key new_id event")._replace(since=(8, 2)),
+    on_a_copy("XTRIM key MINID middle_id ACKED", "stream", "XGROUP CREATE key WORKERS $")._replace(since=(8, 2)),
     Row("XSETID stream new_id"),
     Row(READ, daily=BOTH, before=ADD, after=ACKNOWLEDGE, title="XREADGROUP of one entry"),
     Row(
@@ -297,6 +311,20 @@ STREAMS = (
         title="XREADGROUP of up to 100 entries",
     ),
     Row(ACKNOWLEDGE, daily=BOTH, before=f"{ADD}; {READ}"),
+    Row("XACKDEL queue WORKERS ACKED IDS 1 new_id", before=f"{ADD}; {READ}"),
+    Row(
+        "XREADGROUP GROUP WORKERS ANN COUNT 1 CLAIM ttl_ms STREAMS queue >",
+        before=ADD,
+        after=ACKNOWLEDGE,
+        title="XREADGROUP with CLAIM of one new entry",
+        since=(8, 4),
+    ),
+    Row(
+        "XREADGROUP GROUP WORKERS BOB COUNT 10 CLAIM 0 STREAMS queue >",
+        replies=only_type,
+        title="XREADGROUP with CLAIM of 10 idle entries",
+        since=(8, 4),
+    ),
     Row("XPENDING queue WORKERS"),
     Row("XPENDING queue WORKERS - + 10", replies=only_type),
     Row("XCLAIM queue WORKERS BOB 0 id"),

@@ -72,6 +72,7 @@ class Data:
         self.members = self.names(size.elements)  # all collections of the cell have these, in this order
         self.shuffled_members = cycle(self.random.sample(self.members, size.elements))
         self.shuffled_indexes = cycle(self.random.sample(range(size.elements), size.elements))
+        self.oldest_indexes = count()
         self.new_indexes = count(size.elements)
         self.payload = b""  # for RESTORE; it comes from redis-server
 
@@ -331,6 +332,7 @@ ARGUMENTS: dict[str, Callable[[Data], Words]] = {
     "position": Data.position,
     "event": Data.event,
     "pairs": lambda data: data.with_phrases(data.some_members()),
+    "pair_count": lambda data: [len(data.some_members())],
     "all_pairs": lambda data: data.with_phrases(data.members),
     "all_scored": lambda data: data.with_scores(data.members),
     "payload": lambda data: [data.payload],
@@ -345,6 +347,7 @@ ARGUMENTS: dict[str, Callable[[Data], Words]] = {
     "prefix_range": lambda data: ["[birch", "(cedar"],
     "id": lambda data: [entry_id(next(data.shuffled_indexes))],
     "middle_id": lambda data: [entry_id(data.size.elements // 2)],
+    "oldest_id": lambda data: [entry_id(next(data.oldest_indexes))],
     "new_id": lambda data: [entry_id(next(data.new_indexes))],
     "length": lambda data: [data.size.elements],
     "u8": lambda data: ["u8"],

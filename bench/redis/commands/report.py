@@ -94,7 +94,10 @@ def lines(results: Results, all_cells: bool = False) -> list[str]:
     )
     out = heading(method, faults=results.faults)
     if results.lacking:
-        commands = ", ".join(sorted({command for cell in results.lacking for command in cell.commands}))
+        lacking = set()
+        for cell in results.lacking:
+            lacking |= {f"some options of {name}" if cell.row.since else name for name in cell.commands}
+        commands = ", ".join(sorted(lacking))
         out += paragraph(f"{len(results.lacking)} cells are left out, because this {REAL} lacks {commands}.")
     out += means(results)
     return out + (cell_table(results, "All cells.", results.cpu_us) if all_cells else worst_cells(results))

@@ -47,7 +47,7 @@ class Results:
     sizes: dict[str, Size]
     version: str = ""  # of redis-server
     cpu_us: dict[Cell, dict[str, float]] = field(default_factory=dict)  # for one request, by the name of the server
-    lacking: list[Cell] = field(default_factory=list)  # this redis-server does not have their commands
+    lacking: list[Cell] = field(default_factory=list)  # this redis-server does not have their commands or options
     faults: list[str] = field(default_factory=list)
 
 
@@ -183,8 +183,9 @@ def run(
         servers[OTHER] = partial(mini_redis, mini=other_mini)
     with on_one_core(), started(servers) as shared_peers:
         results.version, commands = version_and_commands(shared_peers[REAL])
+        version = tuple(map(int, results.version.split(".")))
         for number, cell in enumerate(cells, start=1):
-            if not cell.commands <= commands:
+            if not cell.commands <= commands or version < cell.row.since:
                 results.lacking.append(cell)
                 continue
             note(f"{number} of {len(cells)}: {cell.name}")
