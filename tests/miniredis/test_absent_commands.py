@@ -22,7 +22,7 @@ def test_a_missing_command_does_not_look_like_a_typing_mistake(line):
 @pytest.mark.parametrize(
     ("name", "home"),
     [("JSON.SET", "RedisJSON"), ("ft.search", "RediSearch"), ("BF.ADD", "RedisBloom"), ("TS.ADD", "RedisTimeSeries"),
-     ("MSETEX", "Redis 8")],
+     ("XNACK", "Redis 8")],
 )  # fmt: skip
 def test_a_command_of_a_module_or_of_redis_8_is_unknown_and_its_error_says_where_it_is(name, home):
     reply = Redis().ask(f"{name} key")
