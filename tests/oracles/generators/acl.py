@@ -45,7 +45,7 @@ STRICTER_HERE = ("georadius", "georadiusbymember", "pfmerge")
 ROWS = [(row, tree) for row, tree in usage.ROWS if row.name not in STRICTER_HERE and "numkeys" not in row.usage]
 """The commands that are spoiled at random.  With a spoiled number of keys, the servers may give different errors."""
 
-NEWER_READERS = {b"httl", b"hpttl", b"hexpiretime", b"hpexpiretime", b"digest"}
+NEWER_COMMANDS = {b"httl", b"hpttl", b"hexpiretime", b"hpexpiretime", b"digest", b"xackdel", b"xdelex"}
 
 
 def masked(words: Sequence[bytes], reply: bytes) -> bytes:
@@ -57,7 +57,7 @@ def masked(words: Sequence[bytes], reply: bytes) -> bytes:
             return re.sub(rb"\n[0-9a-f]+\r", b"", reply)
         case [b"ACL", b"CAT"]:
             if reply.startswith(b"*"):
-                reply = encode([name for name in reply.split()[2::2] if name not in NEWER_READERS])
+                reply = encode([name for name in reply.split()[2::2] if name not in NEWER_COMMANDS])
             return b" ".join(sorted(reply.split()))
     return reply
 
