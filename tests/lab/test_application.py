@@ -192,7 +192,7 @@ def test_two_labs_of_a_project_each_have_their_own_service_behind_their_own_bala
     mini("start web-1")
     assert "GET /" in mini("logs web")
     assert "no server is called" in mini.refusal("start chat-lb")  # the dashboard sends the same request
-    assert "needs 2 nodes of demo" in mini.refusal("experiment lb-retries")
+    assert "this lab has none" in mini.refusal("experiment lb-retries")
 
     (tmp_path / "lb.toml").write_text(LB_TOML.replace(', "127.0.0.1:{web-2.port}"', ""))
     mini("lb reload")

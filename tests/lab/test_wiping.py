@@ -23,7 +23,9 @@ def lab(tmp_path):
     lab = Lab(tmp_path, print, new_logger(), tuple, servers={server.name: server for server in ALL_SERVERS})
     for server in ALL_SERVERS:
         for number, name in enumerate(server.names(), 1):
-            child = SimpleNamespace(running=number > 1, state="running" if number > 1 else "stopped", pid=None)
+            child = SimpleNamespace(
+                running=number > 1, state="running" if number > 1 else "stopped", pid=None, exit_code=None
+            )
             lab.members[name] = Member(name, server, number, child, dict(server.further), ready=True)
             (tmp_path / name).mkdir()
             (tmp_path / name / "records").touch()

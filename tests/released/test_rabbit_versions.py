@@ -1,6 +1,8 @@
 """Restarts of minirabbit with another `rabbitmq_version` or another release.  The old log is replayed under its old rules."""
 
+import subprocess
 from functools import partial
+from pathlib import Path
 
 import pika
 import pytest
@@ -42,6 +44,25 @@ def start_all(cluster, source, *options):
 def counts_at(cluster, name, queues):
     with cluster.connected(name) as channel:
         return [channel.queue_declare(queue, passive=True).method.message_count for queue in queues]
+
+
+def test_a_folder_of_4_4_opens_with_its_priorities_and_both_counts(tmp_path):
+    """The archive is from the format of bafe0256.  Its first message was nacked twice, and rejected once."""
+    archive = Path(__file__).with_name("minirabbit_4_4.tar.xz")
+    subprocess.run(["tar", "--no-same-owner", "-xf", archive], cwd=tmp_path, check=True)
+    port = free_port()
+    words = "--dir", str(tmp_path / "data"), "--port", str(port), "--management-port", "0", "--rabbitmq_version", "4.4"
+    child = Source(ROOT).child("rabbit", our_program("cli.main", "rabbit", "start", *words), tmp_path / "log")
+    child.start()
+    try:
+        child.wait_ready(partial(rabbit_answers, port), DEADLINE_S)
+        with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port, heartbeat=0)) as client:
+            channel = client.channel()
+            _, properties, bodies = zip(*(channel.basic_get("q") for _ in range(5)), strict=True)
+    finally:
+        child.kill()
+    assert b"".join(bodies) == b"94210"
+    assert properties[0].headers == {"x-delivery-count": 1, "x-acquired-count": 3}
 
 
 def test_a_single_node_keeps_its_priorities_across_versions_and_releases(sources, tmp_path):
