@@ -113,7 +113,7 @@ services:
   kafka: {image: shop/our-kafka}
   rabbit: {image: cloudamqp/lavinmq}
 """
-OF_THE_SERVICE = {"redis": {"kind": "redis", "port": 0, "lines": ["requirepass secret"]}}
+OF_THE_SERVICE = {"redis": {"kind": "redis", "port": 0, "lines": ["redis-version 7.4", "requirepass secret"]}}
 
 
 def tables_and_notes(wanted):

@@ -19,7 +19,6 @@ FAILING = {
     "SET n secret NOSUCH": "SET answered ERR syntax error",
     "XADD s NOSUCH secret 1 f v": "XADD answered ERR Invalid stream ID",
     "RESTORE k 0 secret": "RESTORE answered ERR DUMP payload version",
-    "LPUSH n secret": "LPUSH answered WRONGTYPE",
     "SELECT 99": "more databases than this replica has",
 }
 """The writes that fail only when they run."""
@@ -35,6 +34,11 @@ def stopped_by(*lines):
     harness.link(offset=0)
     harness.stream("SET n 1", *lines, "INCR n")
     return harness
+
+
+def test_a_write_that_fails_on_the_replicas_own_data_does_not_stop_it():
+    harness = stopped_by("LPUSH n a", "RENAME evicted b")
+    assert (harness.ask("GET n"), info_of(harness)["master_link_status"]) == ("2", "up")
 
 
 def resync(harness, snapshot):
