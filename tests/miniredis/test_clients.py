@@ -169,7 +169,7 @@ def cli(port: int, *words: str, **how) -> str:
 
 def test_redis_cli_and_its_modes(port, client):
     assert cli(port, "set", "k", "v") == "OK\n"
-    assert cli(port, "-3", "hello").startswith("server redis\nversion 7.2")
+    assert cli(port, "-3", "hello").startswith("server redis\nversion 8.2")
     sets = "".join(f"SET key:{number} value\r\n" for number in range(10_000))
     assert "errors: 0, replies: 10000" in cli(port, "--pipe", input=sets)
     assert len(cli(port, "--scan").split()) == 10_001

@@ -32,7 +32,13 @@ VALUES = "SET {0}s 1 EX 9000; RPUSH {0}l a b; SADD {0}e a b; HSET {0}h a 1; ZADD
 
 def replies_of(kind):
     """Play requests.txt on two nodes of this kind.  Return each request with its reply, without ids and ports."""
-    with node_of(kind) as a, node_of(kind) as b, closing(RawClient(a.port)) as to_a, closing(RawClient(b.port)) as to_b:
+    version = ("--redis-version", "7.2") if kind is OURS else ()  # from 7.4 on, an error of SORT has other words
+    with (
+        node_of(kind, *version) as a,
+        node_of(kind, *version) as b,
+        closing(RawClient(a.port)) as to_a,
+        closing(RawClient(b.port)) as to_b,
+    ):
         a("CLUSTER SET-CONFIG-EPOCH 1"), b("CLUSTER SET-CONFIG-EPOCH 2")
         names = {"$a": a.id, "$b": b.id, "$port_a": str(a.port), "$port_b": str(b.port), "$bus_b": str(b.bus_port)}
         played = []
