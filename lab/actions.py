@@ -108,18 +108,21 @@ def cut(lab: Lab, members: Sequence[Member]) -> list[str]:
     """
     clusters = _by_cluster(lab, members)
     _notify_demo_backends(lab, members, cut=True)
+
+    # The commands' links cross clusters, so for them all named nodes are one side.
     is_one_whole_cluster = list(members) == lab.cluster_of(members[0])
     command_sides = _sides_of(members, each_alone=is_one_whole_cluster)
     has_these_sides = all(_is_isolated(side, lab.command_links.sides) for side in command_sides)
+
+    # Each cluster gets a cut, an event and a line of its own.
     lines = []
     for nodes in clusters:
         links = nodes[0].links
         rest = [member for member in lab.cluster_of(nodes[0]) if member not in nodes]
         sides = _sides_of(nodes, each_alone=not rest)
         linked = _linked_with(lab, nodes)
-        others = _other_side(
-            lab, nodes[0], rest, [each for each in linked if is_one_whole_cluster or each not in members]
-        )
+        linked_across = [each for each in linked if is_one_whole_cluster or each not in members]
+        others = _other_side(lab, nodes[0], rest, linked_across)
         if all(_is_isolated(side, links.sides) for side in sides) and (has_these_sides or not linked):
             lines.append(f"{_names(nodes)}: cut off from {others} already")
             continue
@@ -203,10 +206,12 @@ def _by_cluster(lab: Lab, members: Sequence[Member]) -> list[list[Member]]:
 
 
 def _why_no_links(lab: Lab, member: Member) -> str:
+    """Return why no network fault can reach a member, and what the user can do instead."""
     server = member.server
-    written = [name for each in lab.servers.values() if each.program for name in (each.program.links or ())]
+    written = [name for each in lab.servers.values() if each.program for name in each.program.links]
     should_have_links = lab.has_peers(member) or server.name in written or (server.program and server.program.links)
-    if should_have_links:
+    lacks_relays = any(not each.links.relayed for each in lab.members.values())
+    if should_have_links and lacks_relays:
         return f"{server.name} was started with --no-relays, so its links cannot fail"
 
     what = "a command of mini.toml" if server.program else "a single node"

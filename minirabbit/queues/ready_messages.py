@@ -163,8 +163,10 @@ class ReadyMessages:
 
     def move_returned_to(self, other: ReadyMessages) -> None:
         """Hand the returned messages to another line, which has none."""
-        other.returned, self.returned = self.returned, []
-        other.returned_paged_out, self.returned_paged_out = self.returned_paged_out, []
+        other.returned = self.returned
+        other.returned_paged_out = self.returned_paged_out
+        self.returned = []
+        self.returned_paged_out = []
 
     def recover(self, numbers: array[int], priority: int = 0) -> None:
         """Take over what the log held when the server stopped."""

@@ -111,6 +111,12 @@ def test_without_relays_a_link_is_direct(mini):
     assert "--no-relays" in mini.refusal("partition redis")
 
 
+def test_a_lone_node_that_links_to_its_own_table_does_not_blame_the_relays(mini):
+    write(script("web", "listen", links=["web"]))
+    mini(UP)
+    assert "so it has no links to other nodes" in mini.refusal("partition web")
+
+
 def test_a_broker_tells_a_linked_node_the_address_of_its_relay(mini):
     def advertised(bootstrap):
         brokers = AdminClient({"bootstrap.servers": bootstrap}).list_topics(timeout=60).brokers
