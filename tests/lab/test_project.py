@@ -53,7 +53,8 @@ def test_a_lab_grows_is_found_from_below_and_ends_with_its_folder(mini, tmp_path
     until(lambda: "is suspended; type `fg`" in mini.run("ps").stderr)
     until(lambda: os.kill(pid, signal.SIGCONT) or mini.run("resume redis").exit_code == 0)
 
-    shutil.rmtree(data)
+    # A line that is logged during the deletion creates its file again, and that folder then cannot be removed.
+    until(lambda: shutil.rmtree(data, ignore_errors=True) or not data.exists())
     until(lambda: not redis_answers(rows["redis"]["port"]))
     assert mini("down") == f"nothing runs in {tmp_path / 'src' / 'data'}, because that folder does not exist\n"
     assert not data.exists()
