@@ -99,6 +99,3 @@ class Interrupts:
     def protect_last_steps(self) -> None:
         """Let no signal cancel the task any more.  Its last steps must have deadlines of their own."""
         self._is_ending = True
-        task = asyncio.current_task()
-        while task is not None and task.cancelling():  # before Python 3.11.3, `asyncio.timeout` needs this
-            task.uncancel()

@@ -92,6 +92,10 @@ class Host:
         return self.main is not None
 
 
+_FAULT_PROFILE = "weather"
+"""The concern that draws the options of the network and the disks.  Another text would change the run of each seed."""
+
+
 class World:
     """One simulation.  `run` may be called once.
 
@@ -115,7 +119,7 @@ class World:
         self.loop = loop_class(self.random("executor"), event_budget=event_budget)
         self.loop.process_exited = self._exited
         self.trace = Trace(lambda: self.loop.now, lambda: self.loop.events, trace_lines)
-        options = network or NetworkOptions.drawn(self.random("weather"))
+        options = network or NetworkOptions.drawn(self.random(_FAULT_PROFILE))
         self.network = Network(self.loop, self.random("network"), options, self.trace.note)
         self.hosts: dict[str, Host] = {}
         self.met: Met = {}
@@ -149,7 +153,7 @@ class World:
     def disk_options(self, name: str) -> DiskOptions:
         if self._disk_options is not None:
             return self._disk_options
-        return DiskOptions.drawn(self.random(f"weather of the disk of {name}"))
+        return DiskOptions.drawn(self.random(f"{_FAULT_PROFILE} of the disk of {name}"))
 
     def host(self, name: str) -> Host:
         """Return the host of that name, and create it if it is new."""

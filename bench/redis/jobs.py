@@ -24,7 +24,7 @@ from tooling.processes.peer import Peer
 
 REAL = "redis-server"
 DEADLINE_S = 300
-NODE_MODULES = Path(__file__).parents[2] / "tests/java/redis/node_modules"  # `make test-redis-node` fills it
+NODE_MODULES = Path(__file__).parents[2] / "tests/clients/redis/node_modules"  # `make test-redis-node` fills it
 PUSH_NUMBERS = """
 local numbers = {}
 for index = 1, 1000 do numbers[index] = ARGV[1] + index / 1000 end

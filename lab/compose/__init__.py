@@ -4,6 +4,7 @@
     selecting.py                                        which services a run is about
     images.py, commands.py, mounts.py                   what each container would start, and which files it would see
     redis.py, kafka.py, rabbit.py                       its settings, for our server; service.py has what these three share
+    network.py                                          the service behind an address
     redis_cluster.py                                    which of them form a Redis Cluster
     translating.py                                      all brokers together
     application.py, addresses.py                        the variables of a service that uses them
@@ -23,8 +24,8 @@ from lab.compose import selecting
 from lab.compose.application import Application
 from lab.compose.files import ERRORS, read_services, unset_variables
 from lab.compose.locating import locate
+from lab.compose.network import Network
 from lab.compose.selecting import Services
-from lab.compose.service import Network
 from lab.compose.translating import Translator, has_broker_image
 from lab.compose.variables import ComposeError
 

@@ -14,7 +14,8 @@ from typing import NamedTuple
 
 from lab.compose.addresses import Address, rewritten
 from lab.compose.files import environment_of
-from lab.compose.service import Network, Service, published_ports
+from lab.compose.network import Network
+from lab.compose.service import Service, published_ports
 
 OF_THE_CONTAINER = re.compile(
     r"(PYTHON|GO|CLASS|NODE_|GEM_|BUNDLE_|LD_LIBRARY_)?PATH|(PYTHON|JAVA_|GEM_|CARGO_|COMPOSER_|GRADLE_USER_|XDG_\w+)?HOME"

@@ -12,7 +12,8 @@ from logging.handlers import BufferingHandler
 from typing import Any
 
 from lab.compose.images import plain_name, version_of
-from lab.compose.service import LOOPBACK, Network, Service
+from lab.compose.network import Network
+from lab.compose.service import LOOPBACK, Service
 from lab.compose.variables import ComposeError
 from minikafka.main import arguments_of, known, refuse_protection_at_end
 from minikafka.settings.addresses import LISTENER, PROTOCOL_MAP

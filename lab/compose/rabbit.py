@@ -8,7 +8,8 @@ from typing import Any, cast
 
 from durable.disk import Disk
 from lab.compose.images import version_of
-from lab.compose.service import LOOPBACK, YES, Network, Service
+from lab.compose.network import Network
+from lab.compose.service import LOOPBACK, YES, Service
 from lab.compose.variables import ComposeError
 from minirabbit.definitions.deprecated import DENIED_SINCE_4_3
 from minirabbit.settings.environment import config_files, with_variables

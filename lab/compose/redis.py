@@ -11,7 +11,8 @@ from itertools import pairwise
 from typing import Any
 
 from lab.compose.images import plain_name, version_of
-from lab.compose.service import LOOPBACK, YES, Network, Service
+from lab.compose.network import Network
+from lab.compose.service import LOOPBACK, YES, Service
 from lab.compose.variables import ComposeError
 from lab.logins import last_values
 from miniredis.sentinel.options import OPTIONS as SENTINEL_OPTIONS

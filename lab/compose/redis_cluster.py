@@ -13,8 +13,9 @@ from typing import Any, NamedTuple
 from lab.compose import commands
 from lab.compose.files import Description, command_of
 from lab.compose.mounts import Mounts
+from lab.compose.network import Network
 from lab.compose.redis import of_tag
-from lab.compose.service import LOOPBACK, YES, Network, Service
+from lab.compose.service import LOOPBACK, YES, Service
 from lab.compose.variables import ComposeError
 from serving.words import quote_if_needed
 from tooling.plurals import listed, words_for
@@ -154,13 +155,13 @@ def _creation_of(name: str, description: Description, network: Network) -> Creat
     return None
 
 
-def _node_at(address: str, asking: str, nodes: Mapping[str, Service], network: Network) -> str | None:
+def _node_at(address: str, client: str, nodes: Mapping[str, Service], network: Network) -> str | None:
     """Return the name of the node at `host` or `host:port`.  If the host is no service, the port must tell it."""
     host, _, port = address.partition(":")
     if name := network.names.get(host.lower()):
         return name if name in nodes else None
     if not port:
-        return asking if host in network.this_machine and asking in nodes else None
+        return client if host in network.this_machine and client in nodes else None
     ports = {name: (node.listens["port"], node.published(node.listens["port"])) for name, node in nodes.items()}
     names = [name for name in nodes if port in map(str, ports[name])]
     return names[0] if len(names) == 1 else None

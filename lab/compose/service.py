@@ -1,17 +1,15 @@
-"""One service that we stand in for, and the addresses at which services reach each other.
+"""One service that we stand in for.
 
 A service is translated in two steps.  First its module reads its settings, and notes on which ports it listens.  When
 the ports of all are known, each address in the settings becomes a reference of mini.toml, such as `{master.port}`.
 """
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field
-from itertools import chain, count
+from itertools import count
 from pathlib import Path
 from typing import Any
-
-import psutil
 
 from lab.compose import commands
 from lab.compose.files import FORMS, Description, command_of, environment_of
@@ -141,10 +139,14 @@ class Service:
         """Return the keys of mini.toml for the ports.  Note the published ports on which nothing will listen."""
         ports = {key: self.published(port) for key, port in self.listens.items()}
         published = dict.fromkeys(outside for _, outside in self.description.get("ports", ()))
-        served = {*ports.values(), *chain(*self.more_ports().values())}
+        served = set(ports.values())
+        for more in self.more_ports().values():
+            served.update(more)
         unused = [port for port in published if port and port not in served]
-        many = [f"{len(unused)} ports from {min(unused)} to {max(unused)}"] if len(unused) > 3 else []
-        self.ignored += many or [f"port {port}" for port in unused]
+        if len(unused) > 3:
+            self.ignored.append(f"{len(unused)} ports from {min(unused)} to {max(unused)}")
+        else:
+            self.ignored += [f"port {port}" for port in unused]
         return ports
 
     def more_ports(self) -> dict[str, list[int]]:
@@ -155,39 +157,3 @@ class Service:
                 if outside != self.published(self.listens[key]):
                     found.setdefault(key, []).append(outside)
         return found
-
-
-class Network:
-    """Finds the service behind an address.  `descriptions` has all services of the file, and `services` has ours."""
-
-    def __init__(self, descriptions: Mapping[str, Description], services: Mapping[str, Service]) -> None:
-        self.descriptions = descriptions
-        self.services = services
-        self.names: dict[str, str] = {}
-        for name, each in descriptions.items():
-            hosts = [each.get("hostname"), each.get("container_name"), *each.get("networks", ())]
-            self.names |= {host.lower(): name for host in hosts if host}
-            self.names |= {link.rpartition(":")[2].lower(): link.partition(":")[0] for link in each.get("links", ())}
-        self.names |= {name.lower(): name for name in descriptions}
-        self.this_machine = {"localhost", "host.docker.internal", "0.0.0.0", LOOPBACK, "::1"}
-        self.this_machine |= {each.address for addresses in psutil.net_if_addrs().values() for each in addresses}
-
-    def reference(self, asking: Service, host: str, port: str) -> str:
-        """Return the reference to the port that `asking` reaches at an address.  Raises ComposeError."""
-        if "@" in host:  # the errors below would show the password
-            raise ComposeError("its peer must be a host, and not a URL with a login")
-        host, name = host.lower().strip("[]"), self.names.get(host.lower())
-        if name is None and host not in self.this_machine:
-            raise ComposeError(f"its peer {host}:{port} is no service of the file")
-        if name is not None and name not in self.services:
-            raise ComposeError(f"its peer {host}:{port} is the service {name}, which is not started")
-        inside = self.services[name] if name else asking
-        for key, own in inside.listens.items():
-            if str(own) == port and (name or asking.kind == "kafka"):  # a controller names itself as localhost
-                return inside.reference(key)
-        if not name:
-            for service in self.services.values():
-                for key, own in service.listens.items():
-                    if own and port in map(str, published_ports(service.description, own)):
-                        return service.reference(key)
-        raise ComposeError(f"its peer {host}:{port} is no port of a service that is started")

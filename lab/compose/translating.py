@@ -11,7 +11,8 @@ from typing import Any
 from lab.compose import commands
 from lab.compose.files import ERRORS, Description, command_of, unset_variables
 from lab.compose.images import image_named, is_broker, may_be_broker, plain_name
-from lab.compose.service import Network, Service
+from lab.compose.network import Network
+from lab.compose.service import Service
 from lab.compose.variables import ComposeError, read_text
 from serving.config import SettingError
 

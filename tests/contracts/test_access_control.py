@@ -30,7 +30,7 @@ from tests.contracts.cases import Exempt
 from tests.contracts.each_server import REQUIRED, ROWS, each_server
 from tests.contracts.settings.tables import options_of
 from tests.lab.conftest import mini as mini
-from tests.test_readmes import ROOT
+from tests.manual.test_readmes import ROOT
 from tooling.processes.rabbit_cluster import Cluster
 
 ROW = {row.name: row for row in ROWS}

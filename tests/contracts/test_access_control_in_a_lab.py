@@ -29,7 +29,7 @@ from tests.contracts.test_access_control import files_with
 from tests.contracts.test_access_control import usual_umask as usual_umask
 from tests.lab.conftest import mini as mini
 from tests.learn.trace.scripted import leaked
-from tests.test_readmes import ROOT
+from tests.manual.test_readmes import ROOT
 from tooling.processes.child import environment, our_program
 from tooling.processes.redis_queries import ask
 

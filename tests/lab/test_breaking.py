@@ -1,4 +1,4 @@
-"""Breaking a lab by hand.  The store that is cut in two is in docs/breaking.md, which tests/test_tours.py follows."""
+"""Breaking a lab by hand.  The store that is cut in two is in docs/breaking.md, which tests/manual/test_tours.py follows."""
 
 import re
 import shutil

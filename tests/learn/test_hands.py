@@ -1,6 +1,6 @@
 """The console sessions of the chapters, typed word by word.  Each chapter starts a lab of its own, on free ports.
 
-A session is a `console` block under `<!-- run: own lab -->`.  It is read as in tests/test_tours.py.
+A session is a `console` block under `<!-- run: own lab -->`.  It is read as in tests/manual/test_tours.py.
 """
 
 import re
@@ -8,8 +8,8 @@ import re
 import pytest
 
 from lab import control
-from tests.test_readmes import FENCE, ROOT
-from tests.test_tours import Learner
+from tests.manual.test_readmes import FENCE, ROOT
+from tests.manual.test_tours import Learner
 
 CHAPTERS = sorted(ROOT.glob("learn/[0-9]-*.md"))
 

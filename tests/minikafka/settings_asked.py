@@ -1,7 +1,7 @@
 """Settings added to a complete server.properties, and whether Apache Kafka 4.1.1 accepts them.
 
 Each line lists properties to add to `STANDING`, separated by " | "; `!name` leaves one of STANDING out.
-tests/java/test_settings.py asks Apache Kafka itself for every line, so the tables cannot drift from it.
+tests/clients/test_settings.py asks Apache Kafka itself for every line, so the tables cannot drift from it.
 """
 
 STANDING = {

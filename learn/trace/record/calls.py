@@ -136,20 +136,15 @@ class LineTracer:
         self._line = frame.f_lineno  # the line that is running; a resumed coroutine is in the middle of one
         self._lines_left = LINES_MAX
         self._depth = len(tracer.stack) - 1
-        self._has_returned = False
         self._exception = "an exception"
         frame.f_trace_lines = True
 
     def __call__(self, frame: FrameType, event: str, argument: object) -> LineTracer | None:
-        if self._has_returned:  # Python 3.11 reports no call if a coroutine goes on after a cancellation was caught
-            successor = self._tracer.on_call(frame, "call", None)
-            return successor(frame, event, argument) if successor else None
         if event == "line":
             self._end_line(frame)
             self._begin_line(frame)
         elif event == "return":
             self._call.outcome.extend(self._outcome(frame, argument))
-            self._has_returned = True
             del self._tracer.stack[self._depth :]
         elif isinstance(argument, tuple) and argument[0] is not StopIteration:  # that only ends an `await`
             self._exception = argument[0].__name__

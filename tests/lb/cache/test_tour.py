@@ -15,7 +15,7 @@ from cli.main import main
 from tests.lb.cache.cached import get, start, totals
 from tests.lb.rig import on_sockets
 from tests.lb.test_server import admin_of
-from tests.test_readmes import FENCE, ROOT
+from tests.manual.test_readmes import FENCE, ROOT
 from tooling.processes.lb import distinct_ports, mini_lb_command, running
 
 

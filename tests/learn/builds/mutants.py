@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from mini_infra.learn.builds.checker import stages_of
 from mini_infra.learn.builds.starter import solution
 from tests.learn.builds.checking import PYTHON, build
-from tests.mutants import wrong_forms
+from tests.project.mutants import wrong_forms
 
 # For each part of a server: its classes and functions, and the checks of the stages that rely on it.
 PARTS = {

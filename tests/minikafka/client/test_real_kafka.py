@@ -11,7 +11,7 @@ GROUPS = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
 CONFIGS = "kafka.admin.ConfigCommand"
 
 
-pytestmark = pytest.mark.java
+pytestmark = pytest.mark.clients
 
 
 @pytest.fixture(scope="module")

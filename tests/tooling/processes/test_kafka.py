@@ -18,7 +18,7 @@ from tooling.processes.kafka import (
 )
 
 
-@pytest.mark.java
+@pytest.mark.clients
 def test_a_broker_runs_kafkas_tools_survives_a_kill_and_leaves_nothing():
     with kafka_broker("num.partitions=2") as kafka:
         node = kafka.nodes[0]
@@ -34,14 +34,14 @@ def test_a_broker_runs_kafkas_tools_survives_a_kill_and_leaves_nothing():
     assert not node.directory.exists()
 
 
-@pytest.mark.java
+@pytest.mark.clients
 def test_three_brokers_know_each_other():
     with kafka_cluster(3) as kafka:
         assert [brokers_alive(node.port) for node in kafka.nodes] == [3, 3, 3]
         assert len(kafka.bootstrap.split(",")) == 3
 
 
-@pytest.mark.java
+@pytest.mark.clients
 def test_a_wrong_setting_is_reported_in_kafkas_own_words():
     with (
         pytest.raises(kafka_peers.ChildError, match=r"Invalid value none for configuration num\.partitions"),

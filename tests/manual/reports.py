@@ -1,0 +1,101 @@
+"""Regenerates the published reports.  `make reports` runs this, and docs/benchmarks/README.md says how.
+
+    <!-- report: COMMAND -->
+    what the command has printed, and the version of mini
+    <!-- end of report -->
+
+Each report is written as soon as it is complete.  One that has this version already is skipped, so a run can be resumed.
+"""
+
+import re
+import shlex
+import subprocess
+import sys
+import time
+import tomllib
+from pathlib import Path
+
+import click
+
+from bench.kafka.warm_up import WARM
+from bench.printer import paragraph
+
+ROOT = Path(__file__).parents[2]
+PAGES = [*sorted(ROOT.glob("docs/benchmarks/*.md")), ROOT / "ratelimit/idempotency/README.md"]
+VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+STAMP = f"Measured with mini {VERSION}."
+PROGRAMS = {"mini": [sys.executable, "-m", "mini_infra"], "python": [sys.executable]}
+
+REPORT = re.compile(r"^<!-- report: (?P<command>[^\n]+) -->\n(?P<body>.*?)^<!-- end of report -->", re.M | re.S)
+TABLE = re.compile(r"\n(?P<caption>(?:^[^|\n].*\n)+)\n(?:^\|.*\n)+", re.M)
+INCOMPLETE = re.compile(r"^- (FAULT|.* did not take part): .*", re.M)
+
+
+class ReportError(Exception):
+    """A command has failed, or its report is incomplete."""
+
+
+def output_of(command: str) -> str:
+    """Run a command, and return its report.  Its progress goes to the terminal."""
+    program, *arguments = shlex.split(command)
+    # At Ctrl-C, `subprocess.run` would kill a benchmark while that stops its servers.
+    with subprocess.Popen([*PROGRAMS[program], *arguments], cwd=ROOT, stdout=subprocess.PIPE, text=True) as process:
+        output, _ = process.communicate()
+    if process.returncode != 0:
+        raise ReportError(f"its exit code is {process.returncode}")
+    if gap := INCOMPLETE.search(output):
+        raise ReportError(gap[0].removeprefix("- "))
+    if " |\n" not in output:
+        raise ReportError("it has printed no table")
+    return output
+
+
+def without_repetitions(output: str, rest_of_page: str) -> str:
+    """Return a report without Kafka's warm-up, which its page states once, and without the page's other tables."""
+    heading, _, tables = output.partition("\n\n")
+    method = " ".join(heading.split())
+    if WARM in method:
+        _, *lines = paragraph(method.replace(f" {WARM}", ""))
+        output = "\n".join([*lines, "", tables])
+    for table in TABLE.finditer(output):
+        if f"\n{table['caption']}" in rest_of_page:
+            output = output.replace(table[0], "")
+    return output
+
+
+def publish(page: Path, command: str, output: str) -> None:
+    """Replace one report.  The page is read only now, because it may have been edited during the measurement."""
+    text = page.read_text()
+    (report,) = (each for each in REPORT.finditer(text) if each["command"] == command)
+    before = text[: report.start("body")]
+    after = text[report.end("body") :]
+    body = without_repetitions(output, before + after).strip()
+    page.write_text(f"{before}{body}\n\n{STAMP}\n{after}")
+
+
+@click.command()
+@click.argument("pages", nargs=-1, type=click.Path(exists=True, dir_okay=False, path_type=Path))
+@click.option("--again", is_flag=True, help="Also regenerate the reports that have this version already.")
+def main(pages: tuple[Path, ...], again: bool) -> None:
+    """Regenerate the reports of PAGES, or of all pages."""
+    reports = [(page, report) for page in pages or PAGES for report in REPORT.finditer(page.read_text())]
+    due = [(page, report["command"]) for page, report in reports if again or STAMP not in report["body"]]
+    click.echo(f"Reports to regenerate with mini {VERSION}: {len(due)} of {len(reports)}.")
+
+    failures = []
+    for number, (page, command) in enumerate(due, start=1):
+        click.echo(f"[{number}/{len(due)}] {command}")
+        began = time.monotonic()
+        try:
+            publish(page, command, output_of(command))
+        except ReportError as error:
+            click.echo(f"  failed: {error}")
+            failures.append(f"  {command}: {error}")
+        else:
+            click.echo(f"  written to {page} after {time.monotonic() - began:.0f} s")
+    if failures:
+        raise click.ClickException("\n".join(["these reports are unchanged:", *failures]))
+
+
+if __name__ == "__main__":
+    main()

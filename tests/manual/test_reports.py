@@ -1,0 +1,81 @@
+"""`make reports` regenerates the published reports."""
+
+import re
+
+import pytest
+from click.testing import CliRunner
+
+from bench.kafka.warm_up import WARM
+from bench.printer import heading, table
+from tests.manual import reports
+from tests.manual.reports import PAGES, REPORT, STAMP
+
+RATES = table("Rates.", {"GET": {"mini": 3}})
+JOBS = table("Jobs.", {"add": {"mini": 4}})
+
+
+def text_of(lines):
+    return "".join(f"{line}\n" for line in lines)
+
+
+def block(command, body="old\n"):
+    return f"Before.\n\n<!-- report: {command} -->\n{body}<!-- end of report -->\n\nAfter.\n"
+
+
+def printing(script, lines, exit_code=0):
+    """Return a command that prints these lines."""
+    script.write_text(f"print({text_of(lines)!r}, end='')\nraise SystemExit({exit_code})")
+    return f"python -S {script}"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("lines", "exit_code", "reason"),
+    [
+        (RATES, 3, "its exit code is 3"),
+        ([], 0, "it has printed no table"),
+        (heading("Once.", absent={"nginx": "it is missing"}) + RATES, 0, "nginx did not take part: it is missing"),
+        (heading("Once.", faults=["a message is lost"]) + RATES, 0, "FAULT: a message is lost"),
+    ],
+)
+def test_a_failed_report_stays_and_the_next_one_gets_its_machine_and_version(tmp_path, lines, exit_code, reason):
+    complete = heading("Once.") + RATES
+    bad = printing(tmp_path / "bad.py", lines, exit_code)
+    good = printing(tmp_path / "good.py", complete)
+    page = tmp_path / "page.md"
+    page.write_text(block(bad) + block(good))
+
+    result = CliRunner().invoke(reports.main, [str(page)])
+
+    assert page.read_text() == block(bad) + block(good, text_of([*complete, "", STAMP]))
+    assert "Machine: " in page.read_text()
+    assert (result.exit_code, result.output.splitlines()[-1]) == (1, f"  {bad}: {reason}")
+
+
+@pytest.mark.parametrize(("options", "second_run"), [([], ["b"]), (["--again"], ["a", "b"])])
+def test_an_interrupted_run_resumes_unless_all_is_asked_for_again(tmp_path, monkeypatch, options, second_run):
+    commands = []
+
+    def output_of(command):
+        commands.append(command)
+        if len(commands) == 2:
+            raise KeyboardInterrupt
+        return text_of(RATES)
+
+    monkeypatch.setattr(reports, "output_of", output_of)
+    page = tmp_path / "page.md"
+    page.write_text(block("a") + block("b"))
+    assert CliRunner().invoke(reports.main, [str(page)]).exit_code == 1
+    assert CliRunner().invoke(reports.main, [str(page), *options]).exit_code == 0
+    assert commands == ["a", "b", *second_run]
+
+
+def test_a_report_repeats_neither_the_warm_up_nor_another_table_of_its_page():
+    output = text_of(heading(f"Once. {WARM}") + JOBS + RATES)
+    assert reports.without_repetitions(output, text_of(JOBS)) == text_of(heading("Once.") + RATES)
+
+
+def test_each_published_report_names_its_version():
+    published = [report for page in PAGES for report in REPORT.finditer(page.read_text())]
+    assert published
+    assert [each["command"] for each in published if not re.search(r"\nMeasured with mini \d", each["body"])] == []

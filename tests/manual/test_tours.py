@@ -1,0 +1,369 @@
+"""The tours of the six servers, and the sessions of the other pages, typed word by word.
+
+Each block of shell commands in these pages has one of these comments above it:
+
+    <!-- run: up -->            every `$ ` line goes to a shell, and must print what follows it up to the next `$ `
+    <!-- run: own lab -->       the same, but the page starts its lab with `mini up -d`, and ends with `mini down`
+    <!-- not run: REASON -->
+
+In the output that a tour shows, `...` stands for any text, and blanks and line ends are not compared.  In a command,
+`--context ...` stands for the context that was printed last.  The lab's ports are put in place of the default ones, so
+other programs may have those.  A command that only looks is repeated until it prints what is shown.  The lines of
+`mini events` may come in any order, because the nodes run at the same time.
+
+The pages with `run: up` share one running lab.  A page with its own lab may also have these:
+
+    $ COMMAND  # ... again ...  a command with the word "again" in its comment is repeated until it prints what is shown
+    $ python ...                the Python of the tests
+"""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+
+import pytest
+
+from lab import control
+from mini_infra.learn.trace.catalogue import TRACES
+from mini_infra.servers import FIXTURES, TABLE
+from tests.manual.test_readmes import FENCE, PAGES, ROOT, name_of, prose
+from tooling.processes.child import free_port, our_program
+
+TOURS = {
+    "redis": ROOT / "miniredis/README.md",
+    "kafka": ROOT / "minikafka/README.md",
+    "rabbit": ROOT / "minirabbit/README.md",
+    "kv": ROOT / "kvstore/README.md",
+    "lb": ROOT / "lb/README.md",
+    "ratelimit": ROOT / "ratelimit/README.md",
+}
+REFERENCES = [ROOT / f"docs/{tour.parent.name}.md" for tour in TOURS.values()]
+REFERENCES += sorted(ROOT.glob("docs/*-differences.md"))
+ACTIVATE = "source .venv/bin/activate"
+FURTHER_PORTS = (8081, 9429, 8004, 8430, 6506)
+"""The ports that pages open beside those of the lab: a listener at layer 4, and the nodes that are added by hand."""
+SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
+LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*|cat \S+")
+ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
+PLAIN_CALL = re.compile(r"(?P<folder>\.venv/bin/)?mini (?P<words>([\w =:,./@+-]|'[^']*')+)")
+DEADLINE_S = 60
+
+
+class Reader:
+    """A reader's terminal in a folder where the lab runs.  At first, `mini` is there only as `.venv/bin/mini`."""
+
+    needs_lab = True
+
+    def __init__(self, folder):
+        self.folder, self.ports, self.context = folder, {}, ""
+        # No variable may lead a command to another server.
+        kept = {name: value for name, value in os.environ.items() if not re.match("MINI_|AMQP_|RABBITMQ_|REDIS", name)}
+        own = {"PYTHONPATH": str(ROOT), "PATH": f"{folder}/programs:{os.environ['PATH']}"}
+        self.environment = {**kept, **own, "MINI_RATELIMIT_STORE_TIMEOUT_MS": "5000"}  # the machine may be busy
+        self.program(".venv/bin/mini", f'exec "{sys.executable}" -m cli.main "$@"')
+        self.put_mini_on_the_path(False)
+
+    def put_mini_on_the_path(self, is_installed):
+        missing = "echo 'mini: command not found'; exit 127"
+        self.program("programs/mini", f'exec "{self.folder}/.venv/bin/mini" "$@"' if is_installed else missing)
+        self.has_mini = is_installed
+
+    def program(self, path, line):
+        (file := self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"#!/bin/sh\n{line}\n")
+        file.chmod(0o755)
+
+    def start_lab(self):
+        """Start all servers on ports that the kernel chooses."""
+        said = self.shell(
+            " ".join([".venv/bin/mini up -d", *(f"--port {row.name}=0" for row in TABLE if row.by_default)])
+        )
+        assert control.is_held(self.folder / "data"), said
+        self.learn_ports()
+        # These two print as they do on a terminal.  A later -p wins over the first.
+        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} -p {self.ports[6379]} --no-raw "$@"')
+        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
+
+    def learn_ports(self):
+        """Learn which default port each of the lab's ports replaces."""
+        nodes = control.ask(self.folder / "data", "ps")["servers"]
+        for row in TABLE:
+            for index, node in enumerate(node for node in nodes if node["server"] == row.name):
+                self.ports[row.port + index * row.ports_each] = node["port"]
+                self.ports |= {first + index: node["other_ports"][name] for name, first in row.further}
+
+    def shell(self, line):
+        """Return what a line prints, without what a faster machine would not say.
+
+        That is why `mini kafka` waits, and the seconds that redis-cli prints after a slow command.
+        """
+        output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL, "text": True}
+        ended = subprocess.run(self.words_of(line), cwd=self.folder, env=self.environment, timeout=120, **output)
+        return re.sub(r"(?m)^(Waiting: .*|\(\d+\.\d\ds\))\n", "", ended.stdout)
+
+    def words_of(self, line):
+        """Return the command that runs a line.  A plain call of `mini` gets no shell, so that it can be forked."""
+        call = PLAIN_CALL.fullmatch(line)
+        if call and (self.has_mini or call["folder"]):
+            return our_program("cli.main", *shlex.split(call["words"]))
+        return ["sh", "-c", line]
+
+    def with_own_ports(self, text):
+        text = text.replace("localhost", "127.0.0.1")
+        return re.sub(r"\b\d{4,5}\b", lambda number: str(self.ports.get(int(number[0]), number[0])), text)
+
+    def line_of(self, command):
+        """Return what is typed for a command of a page."""
+        line = self.with_own_ports(command).replace("--context ...", f"--context {self.context}")
+        for found in ADDRESS.finditer(line):
+            assert int(found[1] or found[2] or 0) in self.ports.values(), (
+                f"`{command}` names a port that is not the lab's"
+            )
+        return line
+
+    def follow(self, command, shown):
+        """Type a command, and check that it prints what is shown."""
+        line = self.line_of(command)
+        wanted = [f"...{event}..." for event in shown.splitlines()] if "mini events" in command else [shown]
+        patterns = [pattern_of(self.with_own_ports(text)) for text in wanted]
+        deadline = time.monotonic() + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
+        while True:
+            if self.needs_lab:
+                assert control.is_held(self.folder / "data"), "without the lab, `mini` would use the default ports"
+            printed = self.shell(line)
+            if all(re.fullmatch(pattern, "".join(printed.split())) for pattern in patterns):
+                break
+            assert time.monotonic() < deadline, f"$ {command}\nprinted:\n{printed}\nbut the tour shows:\n{shown}"
+        self.context = [self.context, *re.findall(r"--context (\S+)", printed)][-1]
+
+
+class Learner(Reader):
+    """A reader who has activated the virtual environment."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.put_mini_on_the_path(True)
+        self.program("programs/python", f'exec "{sys.executable}" "$@"')
+        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
+
+    def type(self, command, comment, shown):
+        if command.startswith("mini up "):
+            return self.start(command, shown)
+        lacks_port = re.search(r"redis-cli(?!.* (-p|--cluster) )", command)
+        assert not lacks_port, "without a port, it could reach the reader's own Redis"
+        deadline = time.monotonic() + (DEADLINE_S if "again" in comment else 0)
+        while True:
+            try:
+                return self.follow(command, shown)
+            except AssertionError:
+                if time.monotonic() > deadline:
+                    raise
+            time.sleep(0.2)
+
+    def start(self, command, shown):
+        """Start servers on ports that the kernel chooses, and check what that prints."""
+        printed = self.shell(" ".join([command, "--port page=0", *(f"--port {row.name}=0" for row in TABLE)]))
+        assert control.is_held(self.folder / "data"), printed
+        self.learn_ports()
+        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} --no-raw "$@"')
+        assert re.fullmatch(pattern_of(self.with_own_ports(shown or "...")), "".join(printed.split())), printed
+
+
+class Tourist(Learner):
+    """A reader of a tour.  Each command gets a new shell, so this class keeps the PATH and the background jobs."""
+
+    def __init__(self, folder):
+        super().__init__(folder)
+        self.put_mini_on_the_path(False)
+        self.jobs = []
+        self.environment["MINI_KAFKA_LOG_CLEANER_BACKOFF_MS"] = "500"  # by default, compaction waits for 15 s
+
+    def type(self, command, comment, shown):
+        for port in FURTHER_PORTS:
+            if str(port) in command and port not in self.ports:
+                self.ports[port] = free_port()
+
+        if command == ACTIVATE:
+            self.put_mini_on_the_path(True)
+        elif command.endswith(" &"):
+            self.start_job(command.removesuffix(" &"))
+        elif command.startswith("kill "):
+            assert len(command.split()[1:]) == len(self.jobs), "a `kill` names all jobs"
+            self.stop_jobs()
+        else:
+            super().type(command, comment, shown)
+
+    def start_job(self, command):
+        line = f"exec {self.line_of(command)}"
+        job = subprocess.Popen(line, shell=True, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL)
+        self.jobs.append(job)
+
+    def stop_jobs(self):
+        for job in self.jobs:
+            job.terminate()
+        while self.jobs:
+            self.jobs.pop().wait(DEADLINE_S)
+
+
+def pattern_of(shown):
+    """Return the regular expression for output that a tour shows.  It matches text without blanks and line ends."""
+    return ".*".join(re.escape("".join(part.split())) for part in re.split(r"(?:\.\.\.\s*)+", shown))
+
+
+@pytest.fixture(scope="module")
+def reader(tmp_path_factory):
+    reader = Reader(tmp_path_factory.mktemp("clone"))
+    try:
+        reader.start_lab()
+        yield reader
+    finally:
+        reader.shell(".venv/bin/mini down")
+
+
+def steps_of(session):
+    """Yield each command of a console block with its comment and its output."""
+    before, *steps = re.split(r"^\$ ", session, flags=re.M)
+    assert steps and not before, "a session begins with `$ `"
+    for step in steps:
+        line, _, shown = step.replace("\\\n", "").partition("\n")
+        command, _, comment = line.partition("  # ")
+        if command.endswith("<<EOF"):
+            document, _, shown = shown.partition("\nEOF\n")
+            command = f"{command}\n{document}\nEOF"
+        yield command.strip(), comment, shown
+
+
+def sessions_of(page, mark="run: up"):
+    return [fence["body"] for fence in FENCE.finditer(page.read_text()) if fence["mark"] == mark]
+
+
+def steps_of_tour(server):
+    return list(steps_of("".join(sessions_of(TOURS[server], "run: own lab"))))
+
+
+@pytest.mark.parametrize("page", [*REFERENCES, ROOT / "lab/README.md", ROOT / "docs/breaking.md"], ids=name_of)
+def test_a_reference_needs_no_clone(page):
+    assert not re.search(r"`make up`|\.venv/bin/mini", page.read_text())
+
+
+def test_each_server_has_a_tour():
+    assert len(TOURS) == len(FIXTURES)
+
+
+@pytest.mark.parametrize("server", TOURS)
+def test_all_tours_have_one_shape(server):
+    tour = TOURS[server]
+    steps = ["Try it", "Read the source", "Trace it", "Break it"]
+    assert re.findall(r"(?m)^## (.*)", prose(tour)) in (steps, [*steps, "Design decisions"])
+    introduction, trying, _, _, breaking, *_ = tour.read_text().split("\n## ")
+    assert f"](../docs/{tour.parent.name}.md)" in introduction
+    assert re.search(r"\]\(\.\./learn/\d-\w+\.md\)", introduction)
+
+    _, *mechanisms, _ = trying.split("\n### ")
+    assert mechanisms
+    for section in mechanisms:
+        assert re.search(r"\]\((\.\./)?[\w/]+\.(py|lua)\)", section), "a mechanism links its file"
+        assert "<!-- run: own lab -->" in section
+    assert "<!-- not run" not in trying
+
+    first, second, *_, last = (command for command, _, _ in steps_of_tour(server))
+    assert (first, second, last) == (ACTIVATE, f"mini up -d {server}", "mini down")
+    assert re.search(rf"mini chaos {server}\nmini chaos {server} --bug \S+\nmini simulate {server} ", breaking)
+
+
+@pytest.mark.parametrize("server", TOURS)
+def test_the_front_page_links_the_file_of_each_mechanism_and_the_tour_that_shows_it(server):
+    package = TOURS[server].parent.name
+    front_page = (ROOT / "README.md").read_text()
+    (row,) = (line for line in front_page.splitlines() if f"]({package}/README.md)" in line)
+    assert row.endswith(f"| `{server}` |")
+
+    # A mechanism may lie outside the server's package, as the hash ring of kvstore does.
+    _, mechanisms, *_ = row.split(" | ")
+    files = [os.path.relpath(file, package) for file in re.findall(r"\]\(([\w/]+\.(?:py|lua))\)", mechanisms)]
+    _, trying, *_ = TOURS[server].read_text().split("\n## ")
+    assert files
+    assert [file for file in files if f"]({file})" not in trying] == []
+
+
+@pytest.mark.parametrize("server", TOURS)
+def test_the_front_page_gives_both_sizes_of_a_server(server):
+    package = TOURS[server].parent
+    sizes = rf"\]\({package.name}/README.md\).* \| ([\d,]+) \| \[([\d,]+)\]\(([\w/.]+)\)"
+    whole, short, one_file = re.search(sizes, (ROOT / "README.md").read_text()).groups()
+    for claimed, files in ((whole, [*package.rglob("*.py"), *package.rglob("*.lua")]), (short, [ROOT / one_file])):
+        lines = sum(file.read_text().count("\n") for file in files)
+        assert int(claimed.replace(",", "")) == pytest.approx(lines, rel=0.05)
+
+
+def test_the_tours_list_each_built_in_trace_once():
+    listed = [name for tour in TOURS.values() for name in re.findall(r"(?m)^mini trace (\S+)", tour.read_text())]
+    assert sorted(listed) == sorted(trace.name for trace in TRACES)
+
+
+@pytest.mark.parametrize(
+    "page", [ROOT / "README.md", ROOT / "lab/README.md", *TOURS.values(), *REFERENCES], ids=name_of
+)
+def test_each_block_of_commands_is_run_or_says_why_not(page):
+    run = "run: own lab" if page in TOURS.values() else "run: up"
+    on_hosts = "run: (once )?on (each|one) host"  # hosts/test_examples.py runs these
+    unmarked = [
+        fence["body"].splitlines()[0]
+        for fence in FENCE.finditer(page.read_text())
+        if fence["language"] in ("console", "sh", "bash", "shell")
+        or (not fence["language"] and SHELL_LINE.search(fence["body"]))
+        if not re.fullmatch(f"{run}|run: guide|{on_hosts}|step: .+|not run: .{{10,}}", fence["mark"] or "")
+    ]
+    assert unmarked == []
+
+
+@contextmanager
+def touring(folder):
+    """Yield a Tourist in `folder`, and see that the page leaves nothing but its data."""
+    tourist = Tourist(folder)
+    files_before = set(os.listdir(folder))
+    try:
+        yield tourist
+        assert tourist.jobs == [], "a tour stops what it has started"
+    finally:
+        tourist.stop_jobs()
+        if control.is_held(folder / "data"):
+            tourist.shell("mini down")
+    assert set(os.listdir(folder)) - files_before == {"data"}, "git ignores that folder"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", TOURS)
+def test_a_tour_goes_as_shown(server, tmp_path):
+    with touring(tmp_path) as tourist:
+        for step in steps_of_tour(server):
+            tourist.type(*step)
+
+
+@pytest.mark.slow
+def test_the_manual_adds_nodes_to_a_lab_by_hand(tmp_path):
+    (session,) = sessions_of(ROOT / "docs/running.md", "run: own lab")
+    starting, *steps = steps_of(session)
+    with touring(tmp_path) as tourist:
+        tourist.put_mini_on_the_path(True)
+        tourist.type(*starting)
+        tourist.environment["TMPDIR"] = str(tmp_path / "data")
+        tourist.environment["MINI_REDIS_CLUSTER_PORT"] = str(free_port())  # or the bus would take the port plus 10,000
+        for step in steps:
+            tourist.type(*step)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", list(filter(sessions_of, PAGES)), ids=name_of)
+def test_the_sessions_of_a_page_go_as_shown(page, reader):
+    reader.put_mini_on_the_path(page != ROOT / "README.md")  # only that page begins with a fresh clone
+    for session in sessions_of(page):
+        for command, _, shown in steps_of(session):
+            reader.follow(command, shown)
+    nodes = control.ask(reader.folder / "data", "ps")["servers"]
+    assert [node["name"] for node in nodes if node["state"] != "running" or node["cut"]] == []
