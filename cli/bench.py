@@ -160,7 +160,7 @@ def redis_fsync(rounds: int, requests: int) -> None:
 @bench.command("slow-disk", context_settings={"show_default": True})
 @rounds_option(3)
 @click.option("--seconds", default=1.0, type=click.FloatRange(0.1, 30), help="The length of one measurement.")
-@click.option("--stores", default="", help=ONLY + "miniredis,kvstore,minirabbit.")
+@click.option("--stores", default="", help=ONLY + "miniredis,kvstore,minikafka,minirabbit.")
 @click.option(
     "--delays",
     "delays_ms",
@@ -187,7 +187,7 @@ def redis_fsync(rounds: int, requests: int) -> None:
 @click.option("--value-bytes", default=100, type=click.IntRange(1, 100_000), help="The size of a value or a message.")
 @click.option("--seed", default=1, help="Another seed gives other times of arrival.")
 def slow_disk(stores: str, **options: Any) -> None:
-    """Measure the durable writes of miniredis, kvstore and minirabbit beside the originals, with delayed fsyncs."""
+    """Measure the durable writes of our four stores beside the originals, with delayed fsyncs."""
     from bench.slow_disk import rows as benchmark
 
     chosen = named(stores, {store.name: store for store in benchmark.STORES}, "--stores")

@@ -1,6 +1,7 @@
 """`mini bench kafka`: ours beside Apache Kafka and the baseline.  servers.py starts them.
 
     a real client     librdkafka with its defaults produces records of 1 KB, and then consumes them
+    a stream          the same client only produces, as in the first synced row, but no response waits for an fsync
     compacted         the same client with lz4, and short records with keys and headers for a compacted topic
     one broker        batches of 250, 100, 10 and 1 records of 1 KB, 100-byte records; consumers; one request in flight
     synced            librdkafka produces and commits offsets, and the broker answers only after an fsync (synced.py)
@@ -68,7 +69,7 @@ class Row:
 
     key: str  # for --rows
     text: str
-    kind: str  # client, produce, latency, consume, crowd, start, move, throttle, synced, commits
+    kind: str  # client, produce, latency, consume, crowd, start, move, throttle, stream, synced, commits
     brokers: int = 1
     records: int = 1  # in each batch; a request has one batch
     size: int = 1024  # of a value, in bytes
@@ -124,6 +125,7 @@ ROWS = (
     Row("3-latency", "200 bytes, one in flight", "latency", 3, size=200, connections=1, in_flight=1, partitions=1),
     Row("3-start", "start to metadata, idle memory", "start", 3),
     Row("librdkafka", "1 KB, produced and consumed by librdkafka", "client"),
+    Row("stream", "1 KB, a stream of librdkafka to 1 partition", "stream", partitions=1, in_flight=synced.STREAM),
     Row("compacted", "130 bytes, by lz4 into a compacted topic and back", "client", size=130, compacted=True),
     Row("synced-1", "1 KB, a stream to 1 partition", "synced", partitions=1, in_flight=synced.STREAM),
     Row("synced-100", "1 KB, a stream to 100 partitions", "synced", partitions=100, in_flight=synced.STREAM),
@@ -211,7 +213,7 @@ def measure_loads(
             if size.warms_jvm and (jvm := dict(fleet).get(REAL.name)):
                 titles = {title: row for title, row in titles.items() if warm_up_jvm(results, jvm, title, row, note)}
             for number, row, (name, kafka) in turns(size.rounds, titles, fleet, note, warm_up=True):
-                if row.kind == "client" and name == BASELINE.name:
+                if row.kind in ("client", "stream") and name == BASELINE.name:
                     continue  # it understands only the driver
                 figures = (results.figures if number else results.warm_up).setdefault((row.key, name), Figures())
                 try:
@@ -304,7 +306,7 @@ def through_a_client(
     figures.add(rates=count / took_s, cpu_ms=1000 * cpu_s / (CLIENT_BYTES / MB), cpu_us=1e6 * cpu_s / count)
 
 
-def synced_writes(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
+def client_writes(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
     """Let librdkafka produce to a new topic for `seconds`, or commit its offsets."""
     with a_topic(kafka, topic, row):
         if row.kind == "commits":
@@ -322,6 +324,8 @@ def synced_writes(kafka: Kafka, row: Row, topic: str, seconds: float, figures: F
                 most=volume // row.size,
             )
     figures.add(rates=timed.writes / timed.seconds, cpu_us=1e6 * timed.cpu_s / timed.writes)
+    if row.kind == "stream":
+        figures.add(cpu_ms=1000 * timed.cpu_s / (timed.writes * row.size / MB))
 
 
 def move(kafka: Kafka, row: Row, topic: str, seconds: float, figures: Figures) -> None:
@@ -397,8 +401,9 @@ MEASURE = {
     "crowd": crowd,
     "move": move,
     "throttle": move,
-    "synced": synced_writes,
-    "commits": synced_writes,
+    "stream": client_writes,
+    "synced": client_writes,
+    "commits": client_writes,
 }
 
 
@@ -452,6 +457,7 @@ def aims(row: Row) -> tuple[Aim, ...]:
         "latency": (Aim("p50_ms", 0.2), Aim("p99_ms", 0.5)) if one else (Aim("p50_ms", 0.55),),
         "move": (Aim("rates", 1, True, REAL.name),),
         "throttle": (Aim("rate_percent", 80, True), Aim("rate_percent", 120)),
+        "stream": (Aim("rates", 2, True, REAL.name),),
         "synced": (Aim("rates", 2, True, REAL.name),),
         "commits": (Aim("rates", 2, True, REAL.name),),
         "crowd": (Aim("p99_ms", 10),),
@@ -476,7 +482,7 @@ def lines(results: Results) -> list[str]:
             measured = of_row(results.figures, [each.name for each in CONTESTANTS], row.key)
             if row.compacted:
                 compacted[row.text] = compared(measured, "cpu_us", REAL.name) | judged(measured, *aims(row))
-            elif row.kind in ("client", "produce", "consume", "move"):
+            elif row.kind in ("client", "stream", "produce", "consume", "move"):
                 rates[row.text] = compared(measured, "rates", REAL.name, BASELINE.name)
                 rates[row.text] |= medians(measured, "cpu_ms", "ms/MB") | judged(measured, *aims(row))
             elif row.kind == "throttle":

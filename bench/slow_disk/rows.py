@@ -37,6 +37,7 @@ class Store:
 STORES = (
     Store("miniredis", "redis-server", {1: 0.9, 8: 1.5, 50: 1.1}),
     Store("kvstore", "redis-server", {1: 0.9, 8: 1.5, 50: 1.1}),
+    Store("minikafka", "Apache Kafka", {8: 2, 50: 2}),
     Store("minirabbit", "RabbitMQ", {1: 0.9, 8: 1.5, 50: 1.5}),
 )
 

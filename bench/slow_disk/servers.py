@@ -1,22 +1,28 @@
-"""The servers that sync each write before they acknowledge it, and the two loads on each: in RESP, and in AMQP."""
+"""The servers that sync each write before they acknowledge it, and the two loads in the protocol of each."""
 
 import socket
+import struct
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from bench.kafka import driver, warm_up
+from bench.kafka.servers import EACH_FSYNC, KAFKAS_DEFAULTS
 from bench.rabbit.load import Preparing, drive, publish_frames, version_at
 from bench.rabbit.rows import QUORUM
 from bench.redis.fsync import ALWAYS
 from bench.redis.rows import redis_benchmark
 from bench.slow_disk.arrivals import waits_s
+from chaos.kafka import wire as kafka_wire
 from chaos.rabbit.wire import frame, method
 from chaos.redis.wire import encode
 from tooling.compiler import output_of
 from tooling.processes.child import ChildError
+from tooling.processes.kafka import MEASURING, kafka_cluster, mini_kafka_cluster
 from tooling.processes.kv import Cluster
 from tooling.processes.peer import Peer
 from tooling.processes.rabbit import Rabbit, mini_rabbit, newest_rabbitmq
@@ -24,6 +30,8 @@ from tooling.processes.redis import mini_redis, redis_server, tool
 
 CONNECTIONS = 50  # of the clients that arrive at random
 KEYS = 1000
+TOPIC = "t"
+TIMEOUT_MS = 60_000
 QUEUE = "q0"  # the driver publishes to this one
 CONFIRM = frame(1, 1, method("basic.ack", 0, False))[:11]  # without the tag and what follows it
 
@@ -55,8 +63,7 @@ class Sets:
 
     def _connect(self) -> socket.socket:
         """Return a connection that the server has accepted, so that no wait includes that."""
-        connection = socket.create_connection(("127.0.0.1", self.port), timeout=60)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection = _connect(self.port)
         connection.sendall(encode((b"PING",)))
         connection.recv(64)
         return connection
@@ -103,7 +110,54 @@ class Publishes:
         return version_at(self.port)
 
 
-Writes = Sets | Publishes
+@dataclass(frozen=True)
+class Produces:
+    """Produce requests with acks=all and one record each, to a topic with one partition."""
+
+    port: int
+
+    @property
+    def bootstrap(self) -> str:
+        return f"127.0.0.1:{self.port}"
+
+    def rate(self, clients: int, value_bytes: int, seconds: float) -> float:
+        """Return the records a second of producers that each wait for their response."""
+        options = f"--connections={clients} --in-flight=1 --records=1 --size={value_bytes} --seconds={seconds}".split()
+        measured = driver.measure("produce", self.bootstrap, TOPIC, *options)
+        if measured.errors:
+            raise ChildError(f"records were refused; errors by code: {measured.errors}")
+        return measured.rate
+
+    def waits_s(self, times: Sequence[float], value_bytes: int) -> list[float]:
+        """Produce at each of `times`, and return the waits for the responses."""
+        batch = kafka_wire.batch_of([b"x" * value_bytes], timestamp_ms=int(1000 * time.time()))
+        header = struct.pack(
+            ">hhi", kafka_wire.PRODUCE, kafka_wire.VERSIONS[kafka_wire.PRODUCE], 0
+        ) + kafka_wire.string("")
+        body = header + kafka_wire.produce_request(TOPIC, 0, batch, TIMEOUT_MS)
+        request = struct.pack(">i", len(body)) + body
+        # The correlation id, one topic, one partition, its number, and its error code.
+        without_error = struct.pack(">ii", 0, 1) + kafka_wire.string(TOPIC) + struct.pack(">iih", 1, 0, 0)
+        with ExitStack() as stack:
+            connections = [stack.enter_context(_connect(self.port)) for _ in range(CONNECTIONS)]
+            for connection in connections:  # so that no wait includes the accepting of a connection
+                connection.sendall(request)
+                response = connection.recv(4096)
+            length = response[:4]
+            return waits_s(connections, request, length + without_error, times)
+
+    def version(self) -> str:
+        """Return nothing, because no response names the version of Kafka."""
+        return ""
+
+
+Writes = Sets | Publishes | Produces
+
+
+def _connect(port: int) -> socket.socket:
+    connection = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_MS / 1000)
+    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return connection
 
 
 @contextmanager
@@ -119,10 +173,30 @@ def _kvstore() -> Iterator[Writes]:
         yield Sets(cluster.ports["n1"].resp)
 
 
+@contextmanager
+def _minikafka() -> Iterator[Writes]:
+    with mini_kafka_cluster(1, *KAFKAS_DEFAULTS) as kafka:
+        driver.create(kafka.bootstrap, TOPIC, partitions=1)
+        yield Produces(kafka.nodes[0].port)
+
+
+@contextmanager
+def _apache_kafka() -> Iterator[Writes]:
+    """Start Apache Kafka, and warm its JVM up.  Raises ChildError if its rate never becomes steady."""
+    with kafka_cluster(1, EACH_FSYNC, jvm=MEASURING) as kafka:
+        driver.create(kafka.bootstrap, TOPIC, partitions=1)
+        produces = Produces(kafka.nodes[0].port)
+        if not warm_up.becomes_steady(partial(produces.rate, CONNECTIONS, 100)):
+            raise ChildError(warm_up.DROPPED)
+        yield produces
+
+
 SERVERS: dict[str, Callable[[], AbstractContextManager[Writes]]] = {
     "miniredis": partial(_serving, Sets, partial(mini_redis, *ALWAYS)),
     "redis-server": partial(_serving, Sets, partial(redis_server, *ALWAYS)),
     "kvstore": _kvstore,
+    "minikafka": _minikafka,
+    "Apache Kafka": _apache_kafka,
     "minirabbit": partial(_serving, Publishes, mini_rabbit),
     "RabbitMQ": partial(_serving, Publishes, newest_rabbitmq),
 }

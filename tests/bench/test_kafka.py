@@ -35,9 +35,10 @@ def test_every_row_of_one_broker_is_measured_on_the_baseline(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("key", ["librdkafka", "compacted"])
+@pytest.mark.parametrize("key", ["librdkafka", "compacted", "stream"])
 def test_librdkafka_is_measured_on_ours(monkeypatch, key):
     monkeypatch.setattr(kafka, "CLIENT_BYTES", kafka.MB)
+    monkeypatch.setattr(kafka, "VOLUME", kafka.MB)
     results = kafka.run(Size(rounds=0), [BY_KEY[key]], [OURS])
     assert (results.faults, results.absent) == ([], {})
     assert results.warm_up[key, "mini"].cpu_us[0] > 0

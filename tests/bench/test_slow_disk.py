@@ -38,16 +38,17 @@ def test_the_delay_reaches_each_store_and_each_row_has_figures(monkeypatch):
         raise PeerMissing("it starts too slowly for this test")
 
     monkeypatch.setitem(rows.SERVERS, "RabbitMQ", missing)
+    monkeypatch.setitem(rows.SERVERS, "Apache Kafka", missing)
     result = run("--delays=4", "--clients=2")
     assert result.exit_code == 0
     assert "- RabbitMQ did not take part" in result.stdout
     assert "a delay before each fsync, and not a real device" in " ".join(result.stdout.split())
     found = cells(result.stdout.splitlines())
-    for store in ("miniredis", "kvstore", "minirabbit"):
+    for store in ("miniredis", "kvstore", "minikafka", "minirabbit"):
         for row in ("2 clients", "500 a second: mean", "500 a second: p99"):
             original, ours, ratio = found[f"{store}, {row}"]
             assert float(ours) > 0
-            assert (original == "-") == (ratio == "-") == (store == "minirabbit")
+            assert (original == "-") == (ratio == "-") == (store in ("minikafka", "minirabbit"))
 
 
 def test_the_aims_hold_only_for_their_delay_and_their_clients(rates):
