@@ -14,7 +14,7 @@ from tooling.terminal import mini
 TO_DELETE_DATA = "To delete all data, type `mini down`, and then remove the folder `data`."
 REDIS_CLIENT = "Use a Redis client. In a lab, type `redis-cli -p $(mini port redis)`."
 REAL_TOOLS = "`mini book docs/clients.md` translates the commands of the real tools."
-SETTINGS = "The file mini.toml has the lab's servers and their settings: see `mini book docs/running.md`."
+SETTINGS = "The file mini.toml has the lab's servers and their settings: see `mini book docs/mini-toml.md`."
 DURABLE = "Durable is the default, so leave it out."
 NOUN_FIRST = "The noun comes first, as in `mini kafka topics create orders` and `mini kafka groups list`."
 

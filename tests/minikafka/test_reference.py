@@ -1,4 +1,4 @@
-"""The reference's pictures of a transaction and of compaction are what the code does."""
+"""The READMEs' pictures of a transaction and of compaction are what the code does."""
 
 import asyncio
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests.minikafka.compaction.logs import clean, end, new_log, roll, shown, wr
 from tests.minikafka.log.fixtures import NOW
 from tests.minikafka.simulated_nodes import FAST, in_world
 
-REFERENCE = Path(__file__).parents[2] / "docs/minikafka.md"
+PACKAGE = Path(__file__).parents[2] / "minikafka"
 
 
 def in_words(partition, data):
@@ -86,9 +86,9 @@ def what_compaction_keeps():
     return "\n".join(map(str.rstrip, lines))
 
 
-def test_the_reference_shows_the_life_of_a_transaction():
-    assert f"```\n{life_of_a_transaction()}\n```" in REFERENCE.read_text()
+def test_the_readme_shows_the_life_of_a_transaction():
+    assert f"```\n{life_of_a_transaction()}\n```" in (PACKAGE / "transactions/README.md").read_text()
 
 
-def test_the_reference_shows_what_compaction_keeps():
-    assert f"```\n{what_compaction_keeps()}\n```" in REFERENCE.read_text()
+def test_the_readme_shows_what_compaction_keeps():
+    assert f"```\n{what_compaction_keeps()}\n```" in (PACKAGE / "compaction/README.md").read_text()
