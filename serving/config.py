@@ -343,7 +343,8 @@ def _help_for(option: Option) -> str:
     if not option.mutable:
         notes.append("fixed while running")
     meaning = f"{option.doc} ({', '.join(notes)})".strip()
-    lines += [HELP_INDENT + line for line in wrap(meaning, HELP_WIDTH - len(HELP_INDENT))]
+    width = HELP_WIDTH - len(HELP_INDENT)
+    lines += [HELP_INDENT + line for line in wrap(meaning, width, break_long_words=False, break_on_hyphens=False)]
     return "\n".join(lines)
 
 

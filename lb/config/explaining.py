@@ -267,7 +267,7 @@ def _table(title: str, table: type, doc: str, many: bool) -> Iterator[str]:
     if table is Route:
         keys = {name: key for name, key in keys.items() if name not in keys_of(Handling)}
         shared_keys = ", ".join(keys_of(Handling))
-        yield fill(f"As in a listener: {shared_keys}.", WIDTH, initial_indent="  ", subsequent_indent="  ")
+        yield _wrapped(f"As in a listener: {shared_keys}.", "  ", "  ")
 
     for name, key in keys.items():
         if key.table is None:
@@ -288,4 +288,19 @@ def _key(name: str, key: Key) -> str:
     else:
         left = f"  {name} = {json.dumps(key.default)}  "
     modes = "" if key.modes == ANY_MODE else f"  ({', '.join(key.modes)})"
-    return fill(key.doc + modes, WIDTH, initial_indent=left.ljust(DOC_COLUMN), subsequent_indent=" " * DOC_COLUMN)
+    indent = " " * DOC_COLUMN
+    if len(left) > DOC_COLUMN:  # the meaning begins on the next line
+        return f"{left.rstrip()}\n{_wrapped(key.doc + modes, indent, indent)}"
+    return _wrapped(key.doc + modes, left.ljust(DOC_COLUMN), indent)
+
+
+def _wrapped(text: str, first_indent: str, indent: str) -> str:
+    """Return `text` in lines that break only between words."""
+    return fill(
+        text,
+        WIDTH,
+        initial_indent=first_indent,
+        subsequent_indent=indent,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )

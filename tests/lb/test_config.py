@@ -19,6 +19,7 @@ from lb.config.pools import PoolSettings
 from lb.config.reading import configuration_of
 from lb.machine import files_in
 from lb.main import PROGRAM, _loader
+from lb.sticky import REMEMBERED_SECONDS
 from serving.program import load
 from serving.readers import Arguments
 
@@ -305,3 +306,25 @@ def test_settings_lists_every_key():
     assert [
         path for table in (ListenerSettings, PoolSettings) for path in paths_of(table) if path[-1] not in output
     ] == []
+
+
+def test_settings_breaks_no_word():
+    text = " ".join(CliRunner().invoke(main, ["lb", "settings"]).output.split())
+    for table in (ListenerSettings, PoolSettings):
+        for key in all_keys_of(table):
+            assert " ".join(key.doc.split()) in text
+
+
+def all_keys_of(table):
+    """Yield the keys of a table, and those of the tables inside it."""
+    for key in keys_of(table).values():
+        yield key
+        if key.table is not None:
+            yield from all_keys_of(key.table)
+
+
+def test_settings_names_the_defaults_that_are_applied_later():
+    """These keys are None unless the file has them, so their meanings must name the defaults."""
+    text = " ".join(CliRunner().invoke(main, ["lb", "settings"]).output.split())
+    assert "local (the default), open or closed" in text
+    assert f"remembered ({REMEMBERED_SECONDS / 60:.0f}m by default)" in text
