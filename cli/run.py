@@ -70,7 +70,8 @@ def run(ctx: click.Context, /, dry_run: bool, **wanted: Any) -> None:
     """Start empty servers, run COMMAND with variables such as REDIS_URL, and remove the servers.
 
     Without names, the servers are those of mini.toml, or else of the compose file.  A name such as `redis` means its
-    table in mini.toml, or else the compose service of that name, or else a plain server.
+    table in mini.toml, or else the compose service of that name, or else a plain server.  A table with
+    kind = "command" starts a program of yours too: see `mini book docs/your-processes.md`.
 
     Inside COMMAND, `mini kill` and the other verbs act on the servers.  The exit code is COMMAND's, or 125 if the servers
     do not start.
