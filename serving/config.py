@@ -343,8 +343,7 @@ def _help_for(option: Option) -> str:
     if not option.mutable:
         notes.append("fixed while running")
     meaning = f"{option.doc} ({', '.join(notes)})".strip()
-    width = HELP_WIDTH - len(HELP_INDENT)
-    lines += [HELP_INDENT + line for line in wrap(meaning, width, break_long_words=False, break_on_hyphens=False)]
+    lines += [HELP_INDENT + line for line in wrap(meaning, HELP_WIDTH - len(HELP_INDENT), break_on_hyphens=False)]
     return "\n".join(lines)
 
 
