@@ -21,7 +21,9 @@ SAMPLE = [row for row in WITH_A_BUG if row.mechanism in ("topic routing", "cache
 
 @pytest.mark.parametrize("server", ROWS)
 def test_the_table_has_the_mechanisms_of_the_front_page(server):
-    (line,) = (line for line in (ROOT / "README.md").read_text().splitlines() if line.endswith(f"| `{server}` |"))
+    front_page = (ROOT / "README.md").read_text()
+    package = re.search(rf"(?m)^\| \[(\w+)\].*`mini up {server}` \|$", front_page)[1]
+    (line,) = (line for line in front_page.splitlines() if line.startswith(f"| {package} |"))
     linked = re.findall(r"(?:^|, )\[([^]]+)\]\([\w/]+\.(?:py|lua)\)", line.split(" | ")[1])
     assert [row.mechanism for row in ROWS[server]] == linked
 

@@ -17,9 +17,6 @@ from pathlib import Path
 
 import click
 
-from bench.kafka.warm_up import WARM
-from bench.printer import paragraph
-
 ROOT = Path(__file__).parents[2]
 PAGES = [*sorted(ROOT.glob("docs/benchmarks/*.md")), ROOT / "ratelimit/idempotency/README.md"]
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
@@ -27,7 +24,6 @@ STAMP = f"Measured with mini {VERSION}."
 PROGRAMS = {"mini": [sys.executable, "-m", "mini_infra"], "python": [sys.executable]}
 
 REPORT = re.compile(r"^<!-- report: (?P<command>[^\n]+) -->\n(?P<body>.*?)^<!-- end of report -->", re.M | re.S)
-TABLE = re.compile(r"\n(?P<caption>(?:^[^|\n].*\n)+)\n(?:^\|.*\n)+", re.M)
 INCOMPLETE = re.compile(r"^- (FAULT|.* did not take part): .*", re.M)
 
 
@@ -50,27 +46,13 @@ def output_of(command: str) -> str:
     return output
 
 
-def without_repetitions(output: str, rest_of_page: str) -> str:
-    """Return a report without Kafka's warm-up, which its page states once, and without the page's other tables."""
-    heading, _, tables = output.partition("\n\n")
-    method = " ".join(heading.split())
-    if WARM in method:
-        _, *lines = paragraph(method.replace(f" {WARM}", ""))
-        output = "\n".join([*lines, "", tables])
-    for table in TABLE.finditer(output):
-        if f"\n{table['caption']}" in rest_of_page:
-            output = output.replace(table[0], "")
-    return output
-
-
 def publish(page: Path, command: str, output: str) -> None:
     """Replace one report.  The page is read only now, because it may have been edited during the measurement."""
     text = page.read_text()
     (report,) = (each for each in REPORT.finditer(text) if each["command"] == command)
     before = text[: report.start("body")]
     after = text[report.end("body") :]
-    body = without_repetitions(output, before + after).strip()
-    page.write_text(f"{before}{body}\n\n{STAMP}\n{after}")
+    page.write_text(f"{before}{output.strip()}\n\n{STAMP}\n{after}")
 
 
 @click.command()

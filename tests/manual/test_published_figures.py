@@ -1,6 +1,6 @@
-"""The README's table of speeds has the figures of the pages in docs/benchmarks.
+"""The README's figures are those of the reports in docs/benchmarks, rounded to two digits.
 
-A *share* is our speed as a fraction of the other program's.  For a time, it is the other's time divided by ours.
+After `make reports`, a failure here shows the figures that the README needs.
 """
 
 import re
@@ -10,117 +10,82 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 TABLE = re.compile(r"((?:^[^|\n].*\n)+)\n((?:^\|.*\n)+)", re.M)
-IS_TIME = re.compile(r"\bms\b|seconds|CPU µs")
-IS_NO_SPEED = re.compile(r"memory|MB of|The share of")
-
-# For each page: the programs that ours is compared with, the usual row, and the worst row.  A row is named by the beginning
-# of its table's caption and by its title.  If a new measurement has another worst row, reword the README too.
-PAGES = {
-    "redis.md": (
-        ["redis-server"],
-        ("-P 1, persistence off", "SET, by CPU time"),
-        ("The worst exceptions", "RESTORE stream, large, by CPU time"),
-    ),
-    "kafka.md": (["kafka"], ("With one broker", "1 KB, produced and consumed by librdkafka"), ("a flood", "p50")),
-    "rabbit.md": (["RabbitMQ"], ("Messages", "a work queue with pika, 1 KB"), ("a flood", "p50")),
-    "lb.md": (
-        ["plain haproxy", "haproxy", "nginx", "tuned nginx"],
-        ("Requests", "browsers, no two heads alike"),
-        ("Requests", "small responses over HTTP/2"),
-    ),
-    "kv.md": (
-        ["miniredis", "batching floor"],
-        ("Operations of five nodes", "50 connections, a CPU-second"),
-        ("Operations of five nodes", "250 connections, a CPU-second"),
-    ),
-    "ratelimit.md": (
-        ["fastest"],
-        ("Decisions a second over redis-server", "one at a time: sliding_window_log"),
-        ("Decisions a second over redis-server", "blocking: fixed_window"),
-    ),
-}
-
-# The tables that have a row for each program: the name of the measurement, its page, our row, and the other's row.
-BY_PROGRAM = {
-    "redis.md": [
-        ("a flood", "fairness.md", "miniredis", "redis-server"),
-        ("a start", "start.md", "mini redis start", "redis-server"),
-    ],
-    "kafka.md": [
-        ("a flood", "fairness.md", "minikafka", "Kafka"),
-        ("a start", "start.md", "mini kafka start", "Apache Kafka, with formatting"),
-    ],
-    "rabbit.md": [
-        ("a flood", "fairness.md", "minirabbit", "RabbitMQ"),
-        ("a start", "start.md", "mini rabbit start", "RabbitMQ"),
-    ],
-}
+SECTION = (ROOT / "README.md").read_text().partition("\n## Performance\n")[2].partition("\n## ")[0]
 
 
-def rows(page):
-    """Yield the caption, the title and the numbers by column of each row of a page's tables."""
+def rows(page, caption):
+    """Return the numbers by row and column of the page's table whose caption has these words."""
     text = re.sub(r"<!--.*?-->", "", (ROOT / "docs/benchmarks" / page).read_text())
-    for caption, table in TABLE.findall(text):
-        head, _, *body = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines())
-        for title, *cells in body:
-            numbers = zip(head[1:], (cell.replace(",", "") for cell in cells), strict=True)
-            yield caption, title, {column: float(cell) for column, cell in numbers if re.fullmatch(r"[\d.]+", cell)}
-
-
-def ratio(numbers, other):
-    """Return our figure divided by that of `other`, or None if the row lacks one of them."""
-    if f"mini / {other}" in numbers:
-        return numbers[f"mini / {other}"]
-    return numbers["mini"] / numbers[other] if "mini" in numbers and other in numbers else None
-
-
-def shares(page):
-    """Return all published shares of a page's server, by caption, title and other program."""
+    (table,) = (table for its_caption, table in TABLE.findall(text) if caption in " ".join(its_caption.split()))
+    head, _, *body = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines())
     found = {}
-    for caption, title, numbers in rows(page):
-        is_time = IS_TIME.search(title) or caption.endswith(("CPU seconds.\n", "CPU µs for a record.\n"))
-        for other in PAGES[page][0]:
-            if (each := ratio(numbers, other)) and not IS_NO_SPEED.search(title) and not IS_NO_SPEED.match(caption):
-                found[caption, title, other] = 1 / each if is_time else each
-        if "redis-server µs" in numbers and "mini µs" in numbers:
-            found[caption, f"{title}, by CPU time", "redis-server"] = numbers["redis-server µs"] / numbers["mini µs"]
-    for name, its_page, ours, theirs in BY_PROGRAM.get(page, []):
-        table = {title: (caption, numbers) for caption, title, numbers in rows(its_page)}
-        caption, our_numbers = table[ours]
-        _, their_numbers = table[theirs]
-        is_time = caption.startswith(("How many ms", "Milliseconds"))
-        for column, number in our_numbers.items():
-            each = number / their_numbers[column]
-            found[name, column, theirs] = 1 / each if is_time else each
+    for title, *cells in body:
+        plain = zip(head[1:], (cell.replace(",", "") for cell in cells), strict=True)
+        found[title] = {column: float(cell) for column, cell in plain if re.fullmatch(r"[\d.]+", cell)}
     return found
 
 
-def percentages(found, caption, title):
-    """Return the shares of one row in percent, in the order of the other programs."""
-    return [round(100 * share) for row, share in found.items() if row[0].startswith(caption) and row[1] == title]
+def pair(page, caption, title, original):
+    """Return our figure and the original's."""
+    numbers = rows(page, caption)[title]
+    return [numbers["mini"], numbers[original]]
 
 
-def readme():
-    """Return the two percentages in bold of each line of the table, by the page that the line links to."""
-    lines = re.findall(r"^\| \[\w+\]\(docs/benchmarks/(\w+\.md)\) \|(.*)", (ROOT / "README.md").read_text(), re.M)
-    return {page: [int(each) for each in re.findall(r"\*\*(\d+) %\*\*", cells)] for page, cells in lines}
+def on_both_disks(title):
+    own = pair("slow-disk.md", "own disk: writes a second", title, "original")
+    slow = pair("slow-disk.md", "4 ms: writes a second", title, "original")
+    return own + slow
 
 
-def test_each_server_has_a_line():
-    assert readme().keys() == PAGES.keys()
+def times_slower(page, caption, original):
+    """Return how many times the original is as fast as ours, in the worst row of a table of rates."""
+    return max(numbers[original] / numbers["mini"] for numbers in rows(page, caption).values() if original in numbers)
 
 
-@pytest.mark.parametrize("page", PAGES)
-def test_a_line_has_the_usual_and_the_worst_share_of_all_pages(page):
-    _, usual, worst = PAGES[page]
-    found = shares(page)
-    assert readme()[page] == [percentages(found, *usual)[0], min(percentages(found, *worst))]
-    assert min(percentages(found, *worst)) == round(100 * min(found.values()))
+def rounded(figures):
+    return [f"{float(f'{figure:.2g}'):,g}" if figure < 100 else f"{float(f'{figure:.2g}'):,.0f}" for figure in figures]
 
 
-def test_latencies_and_starts_count():
-    redis = shares("redis.md")
-    rabbit = shares("rabbit.md")
-    assert percentages(redis, "a start", "as a command") < percentages(redis, "-P 16, persistence off", "GET")
-    assert percentages(rabbit, "Times", "restart after a kill, 50,000 messages: start in ms")[0] > 100
-    assert percentages(rabbit, "Times", "latency at 2,000 messages a second: p99 in ms")
+LB = ("lb.md", "Requests for each CPU-second")
+LIMITERS = ("ratelimit.md", "over redis-server")
+WORKLOADS = {
+    "SETs, one client": lambda: on_both_disks("miniredis, one client"),
+    "SETs, 50 clients": lambda: on_both_disks("miniredis, 50 clients"),
+    "records, one at a time": lambda: on_both_disks("minikafka, one client"),
+    "a stream of 1 KB records": lambda: pair(
+        "kafka.md", "waits for an fsync", "1 KB, a stream to 1 partition", "kafka"
+    ),
+    "messages to a quorum queue, one publisher": lambda: on_both_disks("minirabbit, one client"),
+    "the same, 50 publishers": lambda: on_both_disks("minirabbit, 50 clients"),
+    "SETs on one node, 50 clients": lambda: on_both_disks("kvstore, 50 clients")[::2],
+    "browsers' requests, on one core": lambda: pair(*LB, "browsers, no two heads alike", "haproxy"),
+    "POSTs, on one core": lambda: pair(*LB, "a POST of 200 bytes", "haproxy"),
+    "decisions in Redis, one caller": lambda: pair(*LIMITERS, "blocking: fixed_window", "throttled-py"),
+}
+
+
+def table_of_the_readme():
+    """Return the figures of each line by its workload."""
+    _, _, *lines = re.findall(r"^\|[^|]*\|([^|]*)\|(.*)", SECTION, re.M)
+    return {workload.strip(): re.findall(r"\d[\d,.]*", cells) for workload, cells in lines}
+
+
+def test_the_table_has_these_workloads():
+    assert list(table_of_the_readme()) == list(WORKLOADS)
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_a_line_has_the_figures_of_its_report(workload):
+    assert table_of_the_readme()[workload] == rounded(WORKLOADS[workload]())
+
+
+def test_the_text_has_the_rates_of_the_originals_defaults_and_our_worst_cases():
+    """These figures are in bold."""
+    _, redis = pair("redis.md", "-P 1, persistence off", "SET", "redis-server")
+    _, kafka = pair("kafka.md", "CPU time for a MB", "1 KB, a stream of librdkafka to 1 partition", "kafka")
+    pipelines = times_slower("redis.md", "-P 16, persistence off", "redis-server")
+    jobs = times_slower("redis.md", "Jobs for each CPU-second", "redis-server")
+    ours, haproxy = pair(*LB, "browsers over HTTP/2", "haproxy")
+    commands = max(each["mini µs"] / each["redis-server µs"] for each in rows("redis.md", "worst exceptions").values())
+    expected = rounded([redis, kafka, pipelines, jobs, haproxy / ours, commands])
+    assert re.findall(r"\*\*([\d,.]+)\*\*", SECTION) == expected

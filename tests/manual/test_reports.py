@@ -1,17 +1,17 @@
 """`make reports` regenerates the published reports."""
 
 import re
+import tomllib
 
 import pytest
 from click.testing import CliRunner
+from packaging.specifiers import SpecifierSet
 
-from bench.kafka.warm_up import WARM
 from bench.printer import heading, table
 from tests.manual import reports
-from tests.manual.reports import PAGES, REPORT, STAMP
+from tests.manual.reports import PAGES, REPORT, ROOT, STAMP
 
 RATES = table("Rates.", {"GET": {"mini": 3}})
-JOBS = table("Jobs.", {"add": {"mini": 4}})
 
 
 def text_of(lines):
@@ -70,12 +70,12 @@ def test_an_interrupted_run_resumes_unless_all_is_asked_for_again(tmp_path, monk
     assert commands == ["a", "b", *second_run]
 
 
-def test_a_report_repeats_neither_the_warm_up_nor_another_table_of_its_page():
-    output = text_of(heading(f"Once. {WARM}") + JOBS + RATES)
-    assert reports.without_repetitions(output, text_of(JOBS)) == text_of(heading("Once.") + RATES)
-
-
-def test_each_published_report_names_its_version():
+def test_each_published_report_names_its_version_and_a_python_that_mini_supports():
     published = [report for page in PAGES for report in REPORT.finditer(page.read_text())]
     assert published
     assert [each["command"] for each in published if not re.search(r"\nMeasured with mini \d", each["body"])] == []
+
+    supported = SpecifierSet(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"])
+    timed = [each for each in published if each["command"].startswith("mini bench")]  # a seed repeats on each Python
+    pythons = {each["command"]: re.search(r"Python\s(3[\d.]+\d)", each["body"])[1] for each in timed}
+    assert {command: python for command, python in pythons.items() if python not in supported} == {}

@@ -280,8 +280,8 @@ def test_all_tours_have_one_shape(server):
 def test_the_front_page_links_the_file_of_each_mechanism_and_the_tour_that_shows_it(server):
     package = TOURS[server].parent.name
     front_page = (ROOT / "README.md").read_text()
-    (row,) = (line for line in front_page.splitlines() if f"]({package}/README.md)" in line)
-    assert row.endswith(f"| `{server}` |")
+    assert re.search(rf"(?m)^\| \[{package}\]\({package}/README.md\) .* `mini up {server}` \|$", front_page)
+    (row,) = (line for line in front_page.splitlines() if line.startswith(f"| {package} |"))
 
     # A mechanism may lie outside the server's package, as the hash ring of kvstore does.
     _, mechanisms, *_ = row.split(" | ")
@@ -294,7 +294,7 @@ def test_the_front_page_links_the_file_of_each_mechanism_and_the_tour_that_shows
 @pytest.mark.parametrize("server", TOURS)
 def test_the_front_page_gives_both_sizes_of_a_server(server):
     package = TOURS[server].parent
-    sizes = rf"\]\({package.name}/README.md\).* \| ([\d,]+) \| \[([\d,]+)\]\(([\w/.]+)\)"
+    sizes = rf"\| {package.name} \|.* \| ([\d,]+) \| \[([\d,]+)\]\(([\w/.]+)\)"
     whole, short, one_file = re.search(sizes, (ROOT / "README.md").read_text()).groups()
     for claimed, files in ((whole, [*package.rglob("*.py"), *package.rglob("*.lua")]), (short, [ROOT / one_file])):
         lines = sum(file.read_text().count("\n") for file in files)
