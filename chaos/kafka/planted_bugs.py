@@ -31,7 +31,6 @@ from minikafka.groups.group import Group
 from minikafka.groups.membership import Membership
 from minikafka.groups.offsets import Offsets
 from minikafka.groups.service import Coordinating
-from minikafka.groups.sessions import Sessions
 from minikafka.groups.writes import Writes
 from minikafka.log import recovery, segment
 from minikafka.log.data_folder import DataFolder
@@ -384,7 +383,7 @@ BUGS = [
         Change(Membership._store_assignments, ", stored)", ", lambda error: None)\nstored(ErrorCode.NONE)"),
         verdict="belongs to", needs=under(*KILLS, *CUTS, group=True), seed=33),
     Bug("session-never-expires", "A member that sends no more heartbeats stays in its group, and keeps its partitions.",
-        Change(Sessions._expire_member, "is_silent or member.is_new:", "False:"),
+        Change(Membership._expire_member, "is_silent or member.is_new:", "False:"),
         verdict="to commit where partitions end", needs=without_transactions(static_members), seed=2),
     Bug("generation-forgotten", "A new coordinator counts a group's generations from 0 again.",
         Change(group_records.group_from, "= value.generation", "= 0"),

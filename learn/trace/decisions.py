@@ -67,7 +67,7 @@ DECIDING = {
     "Partition.shrink_isr":       "self._propose(",
     "Partition._expand":          "self._propose(",
     "elect":                      "",
-    "Sessions._expire_member":    "",
+    "Membership._expire_member":  "",
     "Membership._begin_generation": "generation += 1",
     "Membership.rebalance":       "",
     "Membership.heartbeat":       "",

@@ -2,21 +2,21 @@
 
     a record without a key    goes
     an aborted transaction    goes
-    a marker                  is a control batch, which ends a transaction.  markers.py decides how long it stays
+    a marker                  is a control batch, which ends a transaction.  It stays until a cleaning finds no batch
+                              of that transaction, and then until its delete horizon
     an empty batch            stays if it is the last of its producer, whose sequence number a new replica must learn,
                               or the last of its segment, so that recovery after a crash sees which offsets it covers
     a batch with a tombstone  gets its delete horizon only when the older records of that key are gone, or the key
                               would come back after the tombstone's removal
 
-Source: Kafka `Cleaner`; KIP-534.
+Source: Kafka `Cleaner`, `CleanedTransactionMetadata`; KIP-98, KIP-534.
 """
 
 from typing import NamedTuple
 
 from minikafka.compaction.aborted import AbortedTransactions
 from minikafka.compaction.batches import Span, horizon_of, keyed_records, payload_of, rebuilt
-from minikafka.compaction.key_map import KeyMap
-from minikafka.compaction.markers import Markers
+from minikafka.compaction.plain_batches import PlainBatches
 from minikafka.compaction.plan import Job
 from minikafka.compaction.rule import CompactionRule, Keyed
 from minikafka.records.batch import Batch, Buffer
@@ -31,18 +31,20 @@ class Kept(NamedTuple):
 
 
 class BatchFilter:
-    """The second pass of one cleaning.  `rule` has the newest offset of each dirty key below `end_offset`."""
+    """Decides about the batches of one cleaning, which it must see in the order of the log.  It reads no file.
+
+    `rule` has the newest offset of each dirty key below `end_offset`.
+    """
 
     def __init__(
-        self, job: Job, end_offset: int, rule: CompactionRule, key_map: KeyMap, aborted: AbortedTransactions
+        self, job: Job, end_offset: int, rule: CompactionRule, aborted: AbortedTransactions, plain_batches: PlainBatches
     ) -> None:
-        key_map.finish()
         self._job = job
         self._end_offset = end_offset
-        self._key_map = key_map
-        self._aborted = aborted
         self._rule = rule
-        self._markers = Markers(job, rule)
+        self._aborted = aborted
+        self._plain_batches = plain_batches
+        self._open_transactions: set[int] = set()  # the producers of which a batch was read, but no marker yet
 
     def apply(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
         """Return the bytes that stay of a batch, which may be none.
@@ -54,9 +56,9 @@ class BatchFilter:
         if batch.base_offset >= self._end_offset:  # the map has not reached it, so it stays whole
             return data
         if batch.is_control:
-            return self._markers.filter(batch, data, ends_segment)
+            return self._apply_to_marker(batch, data, ends_segment)
         if batch.is_transactional:
-            self._markers.note_transaction(batch)  # its marker must stay too
+            self._open_transactions.add(batch.producer_id)  # its marker must stay too
 
         # An empty batch goes, unless it is the last of its segment or of its producer.
         horizon_ms = horizon_of(batch)
@@ -75,7 +77,7 @@ class BatchFilter:
             return Kept(b"", [], horizon_ms)
 
         # Only for speed: the first pass has cached the rule's result for most batches without tombstones.
-        cached = self._key_map.cached_spans(batch)
+        cached = self._plain_batches.records_that_stay(batch)
         if cached is not None:
             payload = payload_of(batch, data) if cached else b""  # if no record stays, none needs to be decompressed
             return Kept(payload, cached, horizon_ms)
@@ -98,3 +100,20 @@ class BatchFilter:
         if was_cleaned_before or is_cleaned_now:
             return self._rule.assign_horizon(horizon_ms)
         return None
+
+    def _apply_to_marker(self, batch: Batch, data: memoryview, ends_segment: bool) -> Buffer:
+        """Return the bytes that stay of a marker, which may be none."""
+        if batch.producer_id in self._open_transactions:  # this cleaning has found a batch of its transaction
+            self._open_transactions.remove(batch.producer_id)
+            return data
+        horizon_ms = horizon_of(batch)
+        if self._rule.has_passed(horizon_ms):
+            # If a producer has no batch of data left, a new replica learns its epoch only from its last marker.
+            # The job names such a marker by its timestamp.
+            shows_epoch = self._job.last_markers.get(batch.producer_id) == batch.max_timestamp
+            return data if ends_segment or shows_epoch else b""
+
+        # Its transaction has no batch left, so the marker stays whole, and gets a delete horizon.
+        payload = payload_of(batch, data)
+        spans = [(start, end) for _, _, _, start, end in keyed_records(batch, payload)]
+        return rebuilt(batch, payload, spans, self._rule.assign_horizon(horizon_ms))

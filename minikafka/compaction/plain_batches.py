@@ -22,7 +22,7 @@ class PlainBatches:
     """The positions of the records in plain batches, as far as `bytes_max` of memory holds them."""
 
     def __init__(self, bytes_max: int) -> None:
-        self.positions: dict[int, array[int]] = {}  # base offset -> where each record begins, and where the last ends
+        self._positions: dict[int, array[int]] = {}  # base offset -> where each record begins, and where the last ends
         self._free_bytes = bytes_max
         self._newest_offsets: list[int] = []  # sorted
 
@@ -33,19 +33,21 @@ class PlainBatches:
         is_plain = is_whole and offsets == tuple(range(batch.base_offset, batch.last_offset + 1))
         if is_plain and self._free_bytes > 0:
             positions = array("I", (*starts, end))
-            self.positions[batch.base_offset] = positions
+            self._positions[batch.base_offset] = positions
             self._free_bytes -= BATCH_ENTRY_BYTES + len(positions) * positions.itemsize
 
     def set_newest_offsets(self, offsets: Iterable[int]) -> None:
         """Take the result of the first pass: the newest offset of each key."""
         self._newest_offsets = sorted(offsets)
 
-    def records_that_stay(self, batch: Batch) -> list[Span]:
-        """Return the spans of the records of a remembered batch that are the newest of their keys."""
+    def records_that_stay(self, batch: Batch) -> list[Span] | None:
+        """Return the spans of the records that are the newest of their keys, or None if the batch is not remembered."""
         base_offset = batch.base_offset
+        positions = self._positions.get(base_offset)
+        if positions is None:
+            return None
         first = bisect_left(self._newest_offsets, base_offset)
         end = bisect_right(self._newest_offsets, batch.last_offset)
         # An offset can occur twice if a faulty producer has numbered a record beyond its own batch.
         offsets = dict.fromkeys(self._newest_offsets[first:end])
-        positions = self.positions[base_offset]
         return [(positions[offset - base_offset], positions[offset - base_offset + 1]) for offset in offsets]

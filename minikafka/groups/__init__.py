@@ -28,9 +28,9 @@ Reading order:
 
     placement.py      which partition keeps a group
     group.py          one group: members, states, votes; what a state allows
-    membership.py     a rebalance step by step;  joining.py, the rules of JoinGroup;  leaving.py, those of LeaveGroup
+    membership.py     a rebalance step by step, and the session timeout that removes a silent member
+    joining.py        the rules of JoinGroup;  leaving.py, those of LeaveGroup
     registry.py       finding and removing groups;  initial_delay.py, why a new group's first rebalance waits
-    sessions.py       a member that falls silent is removed
     responses.py      the responses of a rebalance
     offsets.py        committing and fetching offsets;  offset_store.py, how long they are kept
     group_records.py  groups and offsets as records;  loading.py reads them back;  describe.py shows them to tools

@@ -15,27 +15,30 @@ Each round is a *generation*.  Every heartbeat and commit carries its number, so
 for partitions it has lost.  This is the *classic* protocol; in the newer one (consumer_protocol/), the coordinator assigns.
 
 Source: Kafka `GroupMetadataManager.java` (its "classic" half); KIP-62, KIP-134 (initial delay), KIP-345.
-Next: joining.py admits a member and then calls `join`.  leaving.py and sessions.py remove one, and then call `rebalance`.
+Next: joining.py admits a member and then calls `join`.  leaving.py removes one, and then calls `rebalance`.
 """
 
 import logging
 from collections.abc import Callable
 
-from minikafka.groups.group import Group, JoinReply, Member, Step, SyncReply
+from minikafka.groups.group import DEAD, EMPTY, PREPARING, Group, JoinReply, Member, Step, SyncReply
 from minikafka.groups.initial_delay import wait_for_more_members
+from minikafka.groups.registry import GroupRegistry
 from minikafka.groups.responses import client_error_for, join_response, sync_failed, sync_response
-from minikafka.groups.sessions import Sessions
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.groups import HeartbeatRequest, JoinGroupResponse, SyncGroupRequest
 
 logger = logging.getLogger("minikafka.groups")
 
+NEW_MEMBER_JOIN_TIMEOUT_MS = 5 * 60_000
+"""The session timeout of a new member until its first response: see `_expire_member`."""
 
-class Membership(Sessions):
+
+class Membership(GroupRegistry):
     """Takes the groups of one coordinator through the steps.
 
     A request that cannot be answered yet is held in `group.joins` or `group.syncs`, with the function that replies to it.
-    The base class has the clock, the timers and the log, and removes a member that is not kept alive.
+    The base class has the clock, the timers and the log.
     """
 
     # -- JOINING: a change begins a rebalance, and all members join again ---------------------------------------------
@@ -110,7 +113,7 @@ class Membership(Sessions):
         group.missing_syncs = dict.fromkeys(group.members)  # the dict serves as an ordered set of ids
         for member in group.members.values():
             group.joins.answer(member, join_response(group, member))
-            self.begin_session(group, member)
+            self._begin_session(group, member)
         self._set_timeout("sync", group, then=self._remove_members_without_sync)
 
     # -- SYNCING: each member asks for its assignment, and the leader brings them all ---------------------------------
@@ -172,6 +175,62 @@ class Membership(Sessions):
             if member in group.syncs:
                 group.syncs.answer(member, sync_failed(error))
                 self.keep_alive(group, member)
+
+    # -- sessions: a member is removed if it is silent for its session timeout -----------------------------------------
+
+    # Each member has one timer, under the key ("member", group, member).  Every sign of life restarts it.
+
+    def keep_alive(self, group: Group, member: Member, timeout_ms: int | None = None) -> None:
+        """Restart a member's session timeout, after a request from it or a response to it."""
+        member_id = member.member_id
+        at_ms = self.now.now_ms + (member.session_timeout_ms if timeout_ms is None else timeout_ms)
+        self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
+
+    def watch_new_member(self, group: Group, member: Member) -> None:
+        """Give a new member time to wait for its first generation."""
+        member.is_new = True
+        self.keep_alive(group, member, NEW_MEMBER_JOIN_TIMEOUT_MS)
+
+    def _begin_session(self, group: Group, member: Member) -> None:
+        """Expect heartbeats from a member, because a generation has begun."""
+        member.is_new = False
+        self.keep_alive(group, member)
+
+    def expect_join(self, group: Group, member_id: str, session_timeout_ms: int) -> None:
+        """Remember a *pending* member: its client has got a member id, and must join with it in time.
+
+        A client's first JoinGroup only gets that id, so that a repeated request creates no second member.
+        """
+        group.pending_members[member_id] = None
+        at_ms = self.now.now_ms + session_timeout_ms
+        self.timers.set(("member", group.group_id, member_id), at_ms, lambda: self._expire_member(group, member_id))
+
+    def _expire_member(self, group: Group, member_id: str) -> None:
+        """Remove a member whose session has timed out.
+
+        A member that waits for a response cannot send heartbeats, so it stays, and the response restarts its session.
+        The exception is a *new* member, whose first JoinGroup is still waiting.  Its timer is NEW_MEMBER_JOIN_TIMEOUT_MS,
+        and after so long its client has probably given up.
+        """
+        if group.state is DEAD:
+            return
+        member = group.members.get(member_id)
+        if member is None:  # the id was given out, but its client has not joined with it
+            group.pending_members.pop(member_id, None)
+            if group.state is PREPARING:  # the rebalance may have waited only for this client
+                self.rebalance(group)
+            return
+        is_silent = member not in group.joins and member not in group.syncs
+        if is_silent or member.is_new:
+            text = "Member %.100r of group %.100r is removed, because its session has expired"
+            logger.info(text, member_id, group.group_id, extra={"event": "session expired"})
+            self.remove_member(group, member_id)
+            self.rebalance_after_removal(group)
+
+    def rebalance_after_removal(self, group: Group) -> None:
+        """Rebalance the members that are left, unless the group is EMPTY or deleted."""
+        if group.state not in (EMPTY, DEAD):
+            self.rebalance(group)
 
     # -- what the steps share -----------------------------------------------------------------------------------------
 

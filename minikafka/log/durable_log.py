@@ -2,7 +2,7 @@
 
 Old segments are deleted from the front or replaced by the cleaner, and newer ones are dropped at a truncation.  Deleted
 files are renamed first and removed later, so that their readers can finish.  Methods raise OSError, and the subclasses,
-which base_log.py lists, decide what a failing disk means.
+which replica_log.py lists, decide what a failing disk means.
 
 An fsync of a file does not make its name durable; that takes an fsync of the directory.  So the log counts how often it has
 created, renamed or removed files (`directory_changes`), and syncs the directory only if there are new changes.

@@ -49,6 +49,9 @@ class SegmentedLog:
     def append(self, records: Buffer, batch: Batch, leader_epoch: int, now_ms: int) -> int:
         """Give a batch the next offsets, write it at the end of the log, and return its base offset.
 
+        Only a leader calls this method.  A follower's batches have their offsets already, so it writes them with
+        `PartitionLog._append_run`.
+
         records       the bytes of the batch
         batch         its decoded header
         leader_epoch  counts the partition's leaders, and is only stored here
@@ -102,7 +105,11 @@ class SegmentedLog:
         self.start_segment(self.log_end_offset, now_ms)
 
     def retire_active(self) -> None:
-        """Write the active segment's indexes, and close its file."""
+        """Write the active segment's indexes, and close its file.
+
+        In a broker, two subclasses add to this.  `DurableLog` first syncs the directory, and leaves the segment to the
+        next fsync.  `ReplicaLog` then saves the state of the producers.
+        """
         self.active.retire()
 
     def start_segment(self, base_offset: int, now_ms: int) -> None:

@@ -8,8 +8,8 @@ from functools import partial
 from chaos.kafka.transactions.simulated import judge_transactions
 from chaos.planted import Bug, Change
 from minikafka.compaction import plan
+from minikafka.compaction.batch_filter import BatchFilter
 from minikafka.compaction.cleaning import Cleaning
-from minikafka.compaction.markers import Markers
 from minikafka.compaction.rule import CompactionRule
 from minikafka.groups.offsets import Offsets
 from minikafka.groups.pending_offsets import PendingOffsets
@@ -83,7 +83,7 @@ BUGS = [
         Change(CompactionRule.assign_horizon, "self._delete_retention_ms", "0"),
         verdict="table:", needs=under("kill"), seed=1),
     Bug("marker-removed-early", "The cleaner removes a marker while records of its transaction remain.",
-        Change(Markers.filter, "batch.producer_id in self._open_transactions", "False"),
+        Change(BatchFilter._apply_to_marker, "batch.producer_id in self._open_transactions", "False"),
         verdict="offsets:|hanging transaction|table:", needs=under("kill"), seed=15),
     Bug("aborted-record-supersedes", "The cleaner lets an aborted record replace a committed one with the same key.",
         Change(Cleaning._map_keys, " and not self._aborted.contains(batch)", ""),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from minikafka.log import base_log
+from minikafka.log import replica_log
 from minikafka.records.batch import walk
 from minikafka.records.marker import ABORT, COMMIT
 from minikafka.replication.reading import read
@@ -64,7 +64,7 @@ def test_a_consumer_gets_the_last_empty_batch_if_it_may_read_nothing_after_it():
 
 
 def test_one_fetch_skips_a_limited_number_of_batches(monkeypatch):
-    monkeypatch.setattr(base_log, "SKIPPED_MAX", 3)
+    monkeypatch.setattr(replica_log, "SKIPPED_MAX", 3)
     assert fetch(overwritten(5, by_many=True), 0) == ([(2, 0)], [])
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from durable.real_disk import RealDisk
 from minikafka.compaction.batches import rebuilt
-from minikafka.log import base_log
+from minikafka.log import replica_log
 from minikafka.log.appended import Appended
 from minikafka.log.open_files import OpenFiles
 from minikafka.log.partition_log import PartitionLog
@@ -133,7 +133,7 @@ def test_a_marker_for_an_older_epoch_of_its_producer_is_refused():
 
 
 def test_the_cache_of_positions_is_bounded(monkeypatch):
-    monkeypatch.setattr(base_log, "BATCH_POSITIONS_MAX", 2)
+    monkeypatch.setattr(replica_log, "BATCH_POSITIONS_MAX", 2)
     log = open_log(disk(), LARGE)
     for _ in range(5):
         append(log, "x")

@@ -1,8 +1,8 @@
-"""What a partition's log does beside appending and reading: disk errors, transactions, lookups, retention and flushing.
+"""What each replica does with its log, as leader or follower: disk errors, transactions, lookups, retention and flushing.
 
     SegmentedLog   segmented_log.py   offsets and segments: appending, rolling and reading; begin there
     DurableLog     durable_log.py     truncating, deleting and syncing the files
-    BaseLog        this file          the state that follows from the batches, and the upkeep of the log
+    ReplicaLog     this file          the state that follows from the batches, and the upkeep of the log
     PartitionLog   partition_log.py   what a leader and a follower may append, and where a follower truncates
 
 A disk error is permanent, because the state of a file is unknown after a failed write or fsync.  The log goes `offline`
@@ -46,8 +46,8 @@ BATCH_POSITIONS_MAX = 4096  # how many positions of the newest batches are cache
 SKIPPED_MAX = 1000  # how many empty batches one fetch looks through, while other clients wait
 
 
-class BaseLog(DurableLog):
-    """The state of one partition's log.  Its owner decides when to flush and when to apply retention.
+class ReplicaLog(DurableLog):
+    """The state of one replica's log.  Its owner decides when to flush and when to apply retention.
 
     high_watermark        all in-sync replicas have the records below it.  The owner sets it
     durable_start_offset  no crash brings back the records below it: it is in the log directory's checkpoint
