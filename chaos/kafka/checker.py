@@ -37,16 +37,16 @@ class Commits:
 
     known      the last acknowledged offset, or -1
     uncertain  the offsets of commits without a response; a broker that was paused may carry one out much later
-    told       the offset that a coordinator has named last
+    fetched    the offset that a coordinator has named last
     """
 
     known: int = -1
     uncertain: set[int] = field(default_factory=set)
-    told: int | None = None
+    fetched: int | None = None
 
     def verify(self, who: str, found: int) -> None:
         """Raise Violated unless `found` is an offset that the group may resume from."""
-        self.told = found
+        self.fetched = found
         if found != self.known and found not in self.uncertain:
             raise Violated(f"{who} had committed {self.known}, and is told {found}: the commit is lost")
 
@@ -128,7 +128,7 @@ class History:
             )
             raise Violated(found_now(text, Severity.LOST, READ_AND_GONE, found))
 
-    def was_told_end(self, partition: int, epoch: int, end: int, by: int, before: tuple[int, int]) -> None:
+    def note_readable_end(self, partition: int, epoch: int, end: int, by: int, before: tuple[int, int]) -> None:
         """Note that broker `by`, the leader in `epoch`, lets consumers read up to `end`.
 
         `before` is what `known_end` returned when the request was sent.  Raises Violated if the end has gone back.

@@ -350,7 +350,7 @@ class Reading(Client):
             return False
         self.history.read_in[partition] = max(self.history.read_in[partition], state.epoch)
         if before[0] == state.epoch:  # a new leader's high watermark may lag in Fetch, though not in ListOffsets
-            self.history.was_told_end(partition, state.epoch, fetched.high_watermark, state.leader, before)
+            self.history.note_readable_end(partition, state.epoch, fetched.high_watermark, state.leader, before)
         for record in wire.records_of(fetched.records):
             if record.offset >= fetched.high_watermark:
                 text = f"{record} was given to a consumer, the high watermark is {fetched.high_watermark}"
@@ -407,7 +407,7 @@ class Consumer(Reading):
             if error not in MAY_BE_REPEATED:
                 raise Violated(f"consumer {self.name} asks where {partition} ends: error {error}")
             return False
-        self.history.was_told_end(partition, state.epoch, end, state.leader, before)
+        self.history.note_readable_end(partition, state.epoch, end, state.leader, before)
         return True
 
     # -- its group ----------------------------------------------------------------------------------------------------

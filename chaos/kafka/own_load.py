@@ -175,18 +175,19 @@ class Committer(Consumer):
         """Ask for the group's offset, and return False if there is no answer.  Raises Violated if it has gone back."""
         commits = self.commits[0]
         committed = commits.known
-        commits.told = None
+        commits.fetched = None
         try:
             is_answered = await self._resume(0, coordinator)
         except Violated as lost:
-            if commits.told is None:
+            if commits.fetched is None:
                 raise
             now = asyncio.get_running_loop().time()
             acknowledged = Moment(
                 self.served_at, f"kafka-{self._acknowledged_by} acknowledges the commit of offset {committed}"
             )
             found = Moment(
-                now, f"kafka-{coordinator} is the coordinator, and tells the group to resume at offset {commits.told}"
+                now,
+                f"kafka-{coordinator} is the coordinator, and tells the group to resume at offset {commits.fetched}",
             )
             title = "An acknowledged offset commit is lost."
             raise Violated(with_story(str(lost), Severity.LOST, title, acknowledged, found)) from None

@@ -82,7 +82,7 @@ class ClientConnection(PeerLink):
         api = APIS[request.__api_key__]
         self.call_in(self.version_for(api), request, answered)
 
-    def tell(self, request: Any) -> None:
+    def send_without_response(self, request: Any) -> None:
         """Send a request that gets no response: Produce with acks=0.  Raises KafkaError."""
         if not self.is_open or self.closing:
             raise KafkaError(ErrorCode.NETWORK_EXCEPTION)

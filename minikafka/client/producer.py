@@ -357,7 +357,7 @@ class Producer:
         )
         connection = await self.cluster.connection(leader)
         if settings.acks == 0:
-            connection.tell(message)
+            connection.send_without_response(message)
             assumed_success = ProduceResponse.Topic.Partition(base_offset=-1)
             return {topic_partition: assumed_success for topic_partition, _ in request}
 

@@ -32,7 +32,7 @@ from minikafka.controller.isr import alter_partition
 from minikafka.controller.partitions import elect_leaderless, rebalance
 from minikafka.controller.producer_ids import allocate
 from minikafka.controller.reassignments import alter_reassignments, list_reassignments
-from minikafka.controller.sessions import Overheard, Sessions
+from minikafka.controller.sessions import LastHeartbeat, Sessions
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.controller.topics import create_partitions, create_topics, delete_topics
 from minikafka.records.metadata import MetadataRecord
@@ -93,14 +93,14 @@ class Controller:
         return self.state.image
 
     def activate(
-        self, now_ms: int, cluster_id: str = "", overheard: Mapping[int, Overheard] | None = None
+        self, now_ms: int, cluster_id: str = "", last_heartbeats: Mapping[int, LastHeartbeat] | None = None
     ) -> list[Decision]:
         """Begin to decide.  For an empty log, return its first entry, with a new cluster id unless one is given.
 
-        overheard   by broker, the last heartbeat that arrived while another controller was active
+        last_heartbeats   by broker, the last one that arrived while another controller was active
         """
         settings = self.state.settings
-        self.state.sessions.start(self.image.brokers.values(), self.image.offset, now_ms, overheard or {})
+        self.state.sessions.start(self.image.brokers.values(), self.image.offset, now_ms, last_heartbeats or {})
         self.next_rebalance_ms = now_ms + settings.leader_imbalance_check_interval_ms
         self.next_unclean_ms = now_ms + settings.unclean_leader_election_interval_ms
         if self.image.cluster_id:

@@ -36,13 +36,13 @@ def _event(kind: str) -> dict[str, object]:
     return {"event": kind, "decided_by": DECIDED_BY[kind]}
 
 
-def tell(delta: Delta, image: MetadataImage) -> None:
+def log_changes(delta: Delta, image: MetadataImage) -> None:
     """Log the changes of brokers, replicas, leaders and in-sync sets.  `image` is the state after `delta`."""
     if not logger.isEnabledFor(logging.INFO):
         return
     for broker, before in delta.brokers.items():
         if broker in image.brokers:
-            tell_of_broker(before, image.brokers[broker])
+            log_broker_change(before, image.brokers[broker])
 
     # Sort the partitions by what has happened to them, and by the broker that it concerns.
     elected: dict[int, list[str]] = defaultdict(list)
@@ -97,7 +97,7 @@ def _may_lose_records(old: PartitionRegistration, new: PartitionRegistration) ->
     return new.leader_recovery_state == RECOVERING and not was_safe and len(new.replicas) > 1
 
 
-def tell_of_broker(before: Broker | None, now: Broker) -> None:
+def log_broker_change(before: Broker | None, now: Broker) -> None:
     """Log the step of a broker's life cycle that leads from `before` to `now`.  brokers.py draws the cycle."""
     if before is None or before.epoch != now.epoch:
         logger.info("Broker %d has registered, with broker epoch %d", now.id, now.epoch, extra=_event("registered"))

@@ -32,7 +32,7 @@ from minikafka.controller.image import (
 from minikafka.controller.partition_changes import change
 from minikafka.controller.state import ControllerState
 from minikafka.records.metadata import PartitionChangeRecord
-from minikafka.settings.effective import broker_layers, holding
+from minikafka.settings.effective import broker_layers, value_in_effect
 from minikafka.settings.topic_options import TOPIC_OPTIONS
 
 REBALANCED_AT_ONCE_MAX = 1_000  # elections in one decision, as in Kafka
@@ -43,7 +43,7 @@ def setting(state: ControllerState, topic_name: str, name: str, in_the_file: str
     option = TOPIC_OPTIONS.options[name]
     own = state.image.configs.get((ResourceType.TOPIC, topic_name), {})
     layers = broker_layers(state.image, state.settings.node_id, {name: in_the_file})
-    return option.parse(holding(option, own, layers).value)
+    return option.parse(value_in_effect(option, own, layers).value)
 
 
 def min_isr(state: ControllerState, topic_name: str) -> int:

@@ -40,7 +40,7 @@ class Session:
     failed: Sequence[bytes] | None = None
 
 
-class Overheard(NamedTuple):
+class LastHeartbeat(NamedTuple):
     """A heartbeat that came to a controller, active or not."""
 
     broker_epoch: int
@@ -54,10 +54,12 @@ class Sessions:
         self.timeout_ms = timeout_ms
         self.by_broker: dict[int, Session] = {}
 
-    def start(self, brokers: Iterable[Broker], offset: int, now_ms: int, overheard: Mapping[int, Overheard]) -> None:
+    def start(
+        self, brokers: Iterable[Broker], offset: int, now_ms: int, last_heartbeats: Mapping[int, LastHeartbeat]
+    ) -> None:
         """Give every unfenced broker a session when this controller becomes active.
 
-        A session continues from the last overheard heartbeat, or starts now if there was none.  LEFT_AT_LEAST sets the
+        A session continues from its last heartbeat to this controller, or starts now if there was none.  LEFT_AT_LEAST sets the
         minimum time that remains.
         """
         self.by_broker = {}
@@ -65,7 +67,7 @@ class Sessions:
         for broker in brokers:
             if broker.fenced:
                 continue
-            heartbeat = overheard.get(broker.id)
+            heartbeat = last_heartbeats.get(broker.id)
             if heartbeat is not None and heartbeat.broker_epoch == broker.epoch:
                 heard_ms = max(heartbeat.heard_ms, oldest_heard_ms)
             else:

@@ -28,7 +28,7 @@ from minikafka.controller.image import MetadataImage, PartitionRegistration, Res
 from minikafka.controller.single_replicas import warn_of_single_replicas
 from minikafka.controller.state import ControllerSettings, ControllerState, Decision, decided
 from minikafka.records.metadata import ConfigRecord, MetadataRecord, RemoveTopicRecord, TopicRecord
-from minikafka.settings.effective import broker_layers, holding
+from minikafka.settings.effective import broker_layers, value_in_effect
 from minikafka.settings.topic_options import TOPIC_OPTIONS
 from minikafka.topic_names import check_name
 from minikafka.wire.errors import ErrorCode, KafkaError
@@ -233,7 +233,7 @@ def effective_settings(
     layers = broker_layers(image, settings.node_id, settings.broker_values)
     configs = []
     for name, option in sorted(TOPIC_OPTIONS.options.items()):
-        in_effect = holding(option, given, layers)
+        in_effect = value_in_effect(option, given, layers)
         configs.append(TopicResponse.Config(name=name, value=in_effect.value, config_source=in_effect.source))
     return configs
 

@@ -19,7 +19,7 @@ from minikafka.controller.configs import Change, Operation, check_values, value_
 from minikafka.controller.image import ResourceType
 from minikafka.handlers.admin import forward
 from minikafka.settings.broker_options import BrokerOptions, base_option, check_change
-from minikafka.settings.effective import Said
+from minikafka.settings.effective import Synonym
 from minikafka.settings.group_options import GROUP_OPTIONS, check_limits
 from minikafka.settings.java_values import Type
 from minikafka.settings.kinds import type_of
@@ -92,7 +92,7 @@ def check_names_this_broker(me: int, name: str, or_else: str = "") -> None:
         )
 
 
-def wanted(requested: Resource, names: Iterable[str]) -> Iterable[str]:
+def requested_names(requested: Resource, names: Iterable[str]) -> Iterable[str]:
     """Return the `names` that the request asks for.  A request without names asks for all."""
     return (name for name in names if not requested.configuration_keys or name in requested.configuration_keys)
 
@@ -100,20 +100,20 @@ def wanted(requested: Resource, names: Iterable[str]) -> Iterable[str]:
 def topic_configs(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
     """Yield the settings of a topic."""
     effective = broker.effective()
-    for name in wanted(requested, TOPIC_OPTIONS.options):
+    for name in requested_names(requested, TOPIC_OPTIONS.options):
         option = TOPIC_OPTIONS.options[name]
         value = option.normal(effective.of_topic(requested.resource_name, option).value)
-        synonyms = effective.told_of_topic(requested.resource_name, option)
-        yield config(request, name, value, synonyms, option.type, option.doc)
+        synonyms = effective.synonyms_of_topic(requested.resource_name, option)
+        yield describe_setting(request, name, value, synonyms, option.type, option.doc)
 
 
 def group_configs(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
     """Yield the settings of a group.  The group need not exist."""
     effective = broker.effective()
-    for name in wanted(requested, GROUP_OPTIONS.options):
+    for name in requested_names(requested, GROUP_OPTIONS.options):
         option = GROUP_OPTIONS.options[name]
         in_effect = effective.of_group(requested.resource_name, option)
-        yield config(request, name, in_effect.value, [in_effect], option.type, option.doc)
+        yield describe_setting(request, name, in_effect.value, [in_effect], option.type, option.doc)
 
 
 def broker_configs(broker: Broker, requested: Resource, request: DescribeConfigsRequest) -> Iterable[Config]:
@@ -125,22 +125,24 @@ def broker_configs(broker: Broker, requested: Resource, request: DescribeConfigs
     if requested.resource_name:  # add the settings that Kafka lists, so none that only minikafka has
         names |= dict.fromkeys(option.name for option in table.options if not option.ours and not option.hidden)
 
-    for name in wanted(requested, names):
+    for name in requested_names(requested, names):
         option = base_option(table, name)
         if option is None or (option.secret and name in dynamic):
-            yield unknown(request, name, dynamic[name])
+            yield describe_without_value(request, name, dynamic[name])
             continue
-        synonyms = effective.told_of_broker(name)
+        synonyms = effective.synonyms_of_broker(name)
         if not requested.resource_name:
             synonyms = [each for each in synonyms if each.source is Source.ALL_BROKERS]
         if requested.resource_name and name == option.name:  # the two differ if `name` has a listener's prefix
             value = effective.of_broker(name)
         else:
             value = synonyms[0].value
-        yield config(request, name, value, synonyms, type_of(option.kind), option.doc, read_only=not option.mutable)
+        yield describe_setting(
+            request, name, value, synonyms, type_of(option.kind), option.doc, read_only=not option.mutable
+        )
 
 
-def unknown(request: DescribeConfigsRequest, name: str, source: Source) -> Config:
+def describe_without_value(request: DescribeConfigsRequest, name: str, source: Source) -> Config:
     """Describe a dynamic setting without its value, because it is a secret, or is unknown and could be one."""
     synonym = Config.Synonym(name=name, value=None, source=source)
     return Config(
@@ -153,28 +155,28 @@ def unknown(request: DescribeConfigsRequest, name: str, source: Source) -> Confi
     )
 
 
-def config(
+def describe_setting(
     request: DescribeConfigsRequest,
     name: str,
     value: str | None,
-    told: Sequence[Said],
+    synonyms: Sequence[Synonym],
     kind: Type,
     doc: str,
     *,
     read_only: bool = False,
 ) -> Config:
-    """Describe one setting, whose synonyms are `told`, in the detail that the client asked for.  Passwords are left out."""
-    secret = kind is Type.PASSWORD
-    synonyms = told if request.include_synonyms else ()
+    """Describe one setting in the detail that the client asked for.  Passwords are left out."""
+    is_secret = kind is Type.PASSWORD
+    listed = synonyms if request.include_synonyms else ()
     return Config(
         name=name,
-        value=None if secret else value,
+        value=None if is_secret else value,
         read_only=read_only,
-        config_source=told[0].source if told else Source.DEFAULT,
-        is_sensitive=secret,
+        config_source=synonyms[0].source if synonyms else Source.DEFAULT,
+        is_sensitive=is_secret,
         synonyms=[
-            Config.Synonym(name=each.name, value=None if secret else each.value, source=each.source)
-            for each in synonyms
+            Config.Synonym(name=each.name, value=None if is_secret else each.value, source=each.source)
+            for each in listed
         ],
         config_type=kind,
         documentation=doc if request.include_documentation else None,
@@ -188,7 +190,7 @@ def alter_configs(
     reply: Callable[[AlterConfigsResponse], None],
 ) -> None:
     """Replace all dynamic settings of each resource."""
-    change(broker, request, AlterConfigsResponse, context, reply)
+    check_and_forward(broker, request, AlterConfigsResponse, context, reply)
 
 
 def incremental_alter_configs(
@@ -198,27 +200,22 @@ def incremental_alter_configs(
     reply: Callable[[IncrementalAlterConfigsResponse], None],
 ) -> None:
     """Change single settings of each resource, and keep the others."""
-    change(broker, request, IncrementalAlterConfigsResponse, context, reply)
+    check_and_forward(broker, request, IncrementalAlterConfigsResponse, context, reply)
 
 
-def change(broker: Broker, request: Any, response: Any, context: RequestContext, reply: Callable[[Any], None]) -> None:
-    """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller.
-
-    response   the class of the response
-    """
+def check_and_forward(
+    broker: Broker, request: Any, response_class: Any, context: RequestContext, reply: Callable[[Any], None]
+) -> None:
+    """Refuse changes that are meant for another broker or are invalid on this one.  Forward the rest to the controller."""
     refused = []
     accepted = []
     for resource in request.resources:
         try:
-            if resource.resource_type == ResourceType.BROKER:
-                check_names_this_broker(broker.me, resource.resource_name)
-                check_change(broker.effective(), resource.resource_name, after(broker, resource))
-            elif resource.resource_type == ResourceType.GROUP:
-                check_limits(broker.settings, after(broker, resource))
+            check_resource(broker, resource)
             accepted.append(resource)
         except KafkaError as error:
             refused.append(
-                response.Resource(
+                response_class.Resource(
                     error_code=error.code,
                     error_message=str(error),
                     resource_type=resource.resource_type,
@@ -226,18 +223,27 @@ def change(broker: Broker, request: Any, response: Any, context: RequestContext,
                 )
             )
     if refused and not accepted:
-        reply(response(responses=refused))
+        reply(response_class(responses=refused))
         return
 
-    def answered(from_controller: Any) -> None:
-        from_controller.responses += refused
-        reply(from_controller)
+    def reply_with_refused(response: Any) -> None:
+        response.responses += refused
+        reply(response)
 
     request.resources = accepted
-    forward(broker, request, context, answered)
+    forward(broker, request, context, reply_with_refused)
 
 
-def after(broker: Broker, resource: Any) -> dict[str, str]:
+def check_resource(broker: Broker, resource: Any) -> None:
+    """Raise KafkaError if this broker refuses the change of a broker or a group.  The controller checks a topic's."""
+    if resource.resource_type == ResourceType.BROKER:
+        check_names_this_broker(broker.me, resource.resource_name)
+        check_change(broker.effective(), resource.resource_name, settings_after_change(broker, resource))
+    elif resource.resource_type == ResourceType.GROUP:
+        check_limits(broker.settings, settings_after_change(broker, resource))
+
+
+def settings_after_change(broker: Broker, resource: Any) -> dict[str, str]:
     """Return the dynamic settings of a broker or a group after the change in `resource`.  Raises KafkaError."""
     incremental = isinstance(resource, IncrementalAlterConfigsRequest.Resource)
     changes = [
@@ -248,9 +254,12 @@ def after(broker: Broker, resource: Any) -> dict[str, str]:
 
     kind = ResourceType(resource.resource_type)
     options = GROUP_OPTIONS if kind is ResourceType.GROUP else BrokerOptions(broker.settings.table)
-    values = dict(broker.image.configs.get((kind, resource.resource_name), {})) if incremental else {}
-    for each in changes:
-        value = value_after(options, kind, values.pop(each.name, None), each)
-        if value is not None:
-            values[each.name] = value
+    values: dict[str, str] = {}
+    if incremental:  # the settings that the request does not name stay
+        values.update(broker.image.configs.get((kind, resource.resource_name), {}))
+    for change in changes:
+        old_value = values.pop(change.name, None)
+        new_value = value_after(options, kind, old_value, change)
+        if new_value is not None:
+            values[change.name] = new_value
     return values

@@ -57,7 +57,7 @@ class ConsumerSession:
                 self.partitions.pop((topic, index), None)
                 self._last_sent.pop((topic, index), None)
 
-    def news(self, answers: list[tuple[Key, Answer]]) -> list[tuple[Key, Answer]]:
+    def changed_answers(self, answers: list[tuple[Key, Answer]]) -> list[tuple[Key, Answer]]:
         """Return the responses that must be sent, and remember them as sent.
 
         The first response has all partitions and does not change their order.  An error is sent every time.  When the

@@ -13,9 +13,9 @@ One default depends on another setting.  `flush.messages` is 1, so that an ackno
 sets `flush.ms` wants to sync by time, and a sync after each record would leave that without effect.  The default is then
 Kafka's, which never syncs by count.
 
-DescribeConfigs lists these values in this order, as *synonyms*; the methods `told_of_...` build that list.  It leaves out
-all values before the first one with the requested name.  For a topic's `retention.ms`, that name is `log.retention.ms`.
-So if only `log.retention.hours` is set, it takes effect, but the list is empty.
+DescribeConfigs lists these values in this order, as *synonyms*.  The methods `synonyms_of_...` build that list.
+It leaves out all values before the first one with the requested name.  For a topic's `retention.ms`, that name is
+`log.retention.ms`.  So if only `log.retention.hours` is set, it takes effect, but the list is empty.
 
 Source: Kafka `LogConfig`, `ConfigHelper`, `DynamicBrokerConfig`, `KafkaConfigSchema`.
 """
@@ -29,7 +29,7 @@ from typing import Any, NamedTuple
 from minikafka.controller.image import MetadataImage, ResourceType
 from minikafka.settings.addresses import PROTOCOL_MAP
 from minikafka.settings.java_values import trimmed
-from minikafka.settings.kinds import told
+from minikafka.settings.kinds import described_text
 from minikafka.settings.options import defaults, given
 from minikafka.settings.security_options import OF_LISTENERS
 from minikafka.settings.topic_options import TOGETHER, TOPIC_OPTIONS, WITHOUT_EFFECT, Source, TopicOption
@@ -38,7 +38,7 @@ from minikafka.settings.typed_settings import KafkaSettings
 NEVER = str(2**63 - 1)
 
 
-class Said(NamedTuple):
+class Synonym(NamedTuple):
     """A value and the source that sets it.  `name` is the name of the setting in that source."""
 
     name: str
@@ -59,33 +59,33 @@ def broker_layers(image: MetadataImage, broker: int, file: Mapping[str, str]) ->
     )
 
 
-def said(layers: Layers, *names: str) -> list[Said]:
+def values_set(layers: Layers, *names: str) -> list[Synonym]:
     """Return all values that are set under `names`, in order of precedence."""
     found = []
     for source, values in layers:
         for name in names:
             if name in values:
-                found.append(Said(name, values[name], source))
+                found.append(Synonym(name, values[name], source))
     return found
 
 
-def holding(option: TopicOption, own: Mapping[str, str], layers: Layers) -> Said:
+def value_in_effect(option: TopicOption, own: Mapping[str, str], layers: Layers) -> Synonym:
     """Return the value in effect for a topic whose own settings are `own`, converted to the unit of `option`."""
     if option.name in own:
-        return Said(option.name, own[option.name], Source.TOPIC)
-    fallbacks = {follows.name: follows for follows in option.follows}
-    candidates = said(layers, *fallbacks)
+        return Synonym(option.name, own[option.name], Source.TOPIC)
+    fallbacks = {fallback.name: fallback for fallback in option.follows}
+    candidates = values_set(layers, *fallbacks)
     if candidates:
         name, value, source = candidates[0]
-        return Said(name, fallbacks[name].converted(value), source)
+        return Synonym(name, fallbacks[name].converted(value), source)
     if option.name == "flush.messages" and flushes_by_time(own, layers):
-        return Said(option.name, NEVER, Source.DEFAULT)
-    return Said(option.name, option.default, Source.DEFAULT)
+        return Synonym(option.name, NEVER, Source.DEFAULT)
+    return Synonym(option.name, option.default, Source.DEFAULT)
 
 
 def flushes_by_time(own: Mapping[str, str], layers: Layers) -> bool:
     """Return whether `flush.ms` is set for a topic whose own settings are `own`, by itself or by its broker."""
-    return holding(TOPIC_OPTIONS.options["flush.ms"], own, layers).source is not Source.DEFAULT
+    return value_in_effect(TOPIC_OPTIONS.options["flush.ms"], own, layers).source is not Source.DEFAULT
 
 
 class Effective:
@@ -101,25 +101,26 @@ class Effective:
         option = TOPIC_OPTIONS.options[name]
         return option.parse(self.of_topic(topic, option).value)
 
-    def of_topic(self, topic: str, option: TopicOption) -> Said:
+    def of_topic(self, topic: str, option: TopicOption) -> Synonym:
         """Return the value in effect for a setting of a topic, as text and with its source."""
-        return holding(option, self._dynamic_settings(ResourceType.TOPIC, topic), self.layers)
+        return value_in_effect(option, self._dynamic_settings(ResourceType.TOPIC, topic), self.layers)
 
     def has_flush_setting(self, topic: str) -> bool:
         """Return whether the topic or this broker says when to sync the topic's logs."""
         options = (TOPIC_OPTIONS.options[name] for name in ("flush.messages", "flush.ms"))
         return any(self.of_topic(topic, option).source is not Source.DEFAULT for option in options)
 
-    def of_group(self, group: str, option: TopicOption) -> Said:
+    def of_group(self, group: str, option: TopicOption) -> Synonym:
         """Return the value in effect for a group: its own setting, or else a default, which brokers may set."""
         own = self._dynamic_settings(ResourceType.GROUP, group)
-        value = holding(option, own, self.layers).value
-        return Said(option.name, option.normal(value), Source.GROUP if option.name in own else Source.DEFAULT)
+        value = value_in_effect(option, own, self.layers).value
+        source = Source.GROUP if option.name in own else Source.DEFAULT
+        return Synonym(option.name, option.normal(value), source)
 
     def broker_value(self, name: str) -> Any:
         """Return the parsed value in effect for a setting of this broker."""
         option = self.settings.table.named[name]
-        candidates = said(self.layers, name)
+        candidates = values_set(self.layers, name)
         if not candidates:
             return getattr(self.settings, option.attribute)
         return option.parse([trimmed(candidates[0].value)])
@@ -127,11 +128,11 @@ class Effective:
     def of_broker(self, name: str) -> str | None:
         """Return the value in effect for a setting of this broker as normalized text, or None for null."""
         option = self.settings.table.named[name]
-        candidates = said(self.with_defaults, name)
+        candidates = values_set(self.with_defaults, name)
         if not candidates:
             return None
         value = option.parse([trimmed(candidates[0].value)])
-        return told(option.kind, value)
+        return described_text(option.kind, value)
 
     def settings_with(self, broker: str, changed: Mapping[str, str]) -> KafkaSettings:
         """Return this broker's settings as they would be if the dynamic ones of `broker` ("" for all) were `changed`."""
@@ -142,28 +143,29 @@ class Effective:
                 continue
             texts = changed if source is changed_source else values
             for name, text in texts.items():
-                if (option := self.settings.table.find(name)) is not None:
+                option = self.settings.table.find(name)
+                if option is not None:
                     setattr(settings, option.attribute, option.parse([trimmed(text)]))
         return settings
 
-    def told_of_topic(self, topic: str, option: TopicOption) -> list[Said]:
+    def synonyms_of_topic(self, topic: str, option: TopicOption) -> list[Synonym]:
         """Return the synonyms that DescribeConfigs lists for a topic's setting."""
         own = self._dynamic_settings(ResourceType.TOPIC, topic).get(option.name)
         synonyms = []
         if own is not None:
-            synonyms.append(Said(option.name, option.normal(own), Source.TOPIC))
+            synonyms.append(Synonym(option.name, option.normal(own), Source.TOPIC))
         if option.follows:
-            synonyms += self.told_of_broker(option.follows[0].name)
+            synonyms += self.synonyms_of_broker(option.follows[0].name)
         if option.name == "flush.messages" and synonyms[0].source is Source.DEFAULT:
             # The topic's own flush.ms may have changed this default.
             return [synonyms[0]._replace(value=self.of_topic(topic, option).value)]
         return synonyms
 
-    def told_of_broker(self, name: str) -> list[Said]:
+    def synonyms_of_broker(self, name: str) -> list[Synonym]:
         """Return the synonyms that DescribeConfigs lists for a setting of this broker."""
         names_in_all_units = TOGETHER.get(name, (name,))
-        everything = said(self.with_defaults, *names_in_all_units)
-        return list(dropwhile(lambda each: each.name != name, everything))
+        synonyms = values_set(self.with_defaults, *names_in_all_units)
+        return list(dropwhile(lambda each: each.name != name, synonyms))
 
     def set_while_running(self, broker: str) -> dict[str, Source]:
         """Return the source of each dynamic setting of this broker.  For "", return only those set for all brokers."""

@@ -171,7 +171,7 @@ def type_of(kind: Kind) -> Type:
     return next(TYPES[ancestor] for ancestor in type(kind).__mro__ if ancestor in TYPES)
 
 
-def told(kind: Kind, value: Any) -> str | None:
+def described_text(kind: Kind, value: Any) -> str | None:
     """Return the text that DescribeConfigs reports for a value, or None for null."""
     if value is None:
         return None

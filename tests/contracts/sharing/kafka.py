@@ -283,7 +283,7 @@ FIRST_COME = Change(Throttle.wait_ms, "turn_ms - now_ms", "self._drained_ms - no
 PLANTED_BUGS = [
     (
         "the bytes of a fetch with a session",
-        Change(ConsumerSession.news, "self.partitions[key] = self.partitions.pop(key)", "pass"),
+        Change(ConsumerSession.changed_answers, "self.partitions[key] = self.partitions.pop(key)", "pass"),
     ),
     ("the bytes of our consumer's fetch", Change(Consumer._fetch_more, "self._in_fetch_order()", "self.positions")),
     ("the buffer of our producer", Change(Producer.send, "self._next_in_line", "asyncio.Lock()")),

@@ -6,7 +6,7 @@ from typing import Any
 
 from minikafka.controller.controller import Controller
 from minikafka.controller.image import MetadataImage, PartitionRegistration
-from minikafka.controller.sessions import Overheard
+from minikafka.controller.sessions import LastHeartbeat
 from minikafka.controller.state import ControllerSettings, Decision
 from minikafka.records.metadata_entries import decode_records, encode_records
 from minikafka.wire.errors import ErrorCode
@@ -65,10 +65,10 @@ class Cluster:
                 count += 1
         return count
 
-    def fail_over(self, overheard: Mapping[int, Overheard] | None = None) -> None:
+    def fail_over(self, last_heartbeats: Mapping[int, LastHeartbeat] | None = None) -> None:
         """Switch to a new controller, which knows only the log and the heartbeats that it has overheard."""
         self.controller = Controller(self.follower, self.settings, self.random)
-        for decision in self.controller.activate(self.now_ms, overheard=overheard):
+        for decision in self.controller.activate(self.now_ms, last_heartbeats=last_heartbeats):
             self.commit(decision)
 
     def register(

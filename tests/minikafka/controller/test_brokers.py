@@ -4,7 +4,7 @@ import pytest
 
 from minikafka.controller.features import FEATURES
 from minikafka.controller.image import Broker, Endpoint, Feature
-from minikafka.controller.sessions import Overheard
+from minikafka.controller.sessions import LastHeartbeat
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import UnregisterBrokerRequest, UnregisterBrokerResponse
 from minikafka.wire.messages.controller import (
@@ -406,13 +406,15 @@ def test_sessions_go_on_under_a_new_controller_that_has_overheard_heartbeats():
     """Broker 0 was heard 900 ms ago and then died.  Broker 1 was heard only in an earlier epoch, and broker 2 never."""
     cluster = Cluster(3, broker_session_timeout_ms=2500)
     brokers, now = cluster.image.brokers, cluster.now_ms
-    cluster.fail_over({0: Overheard(brokers[0].epoch, now - 900), 1: Overheard(brokers[1].epoch - 1, now - 900)})
+    cluster.fail_over(
+        {0: LastHeartbeat(brokers[0].epoch, now - 900), 1: LastHeartbeat(brokers[1].epoch - 1, now - 900)}
+    )
     assert silences_borne(cluster) == {0: 1600, 1: 2500, 2: 2500}
 
 
 def test_a_broker_that_a_new_controller_has_not_overheard_for_long_has_two_heartbeats_to_say_so():
     cluster = Cluster(1, broker_session_timeout_ms=2500)
-    cluster.fail_over({0: Overheard(cluster.image.brokers[0].epoch, cluster.now_ms - 60_000)})
+    cluster.fail_over({0: LastHeartbeat(cluster.image.brokers[0].epoch, cluster.now_ms - 60_000)})
     assert silences_borne(cluster) == {0: 1000}
 
 

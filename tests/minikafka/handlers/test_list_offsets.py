@@ -22,7 +22,7 @@ def new_leader() -> Partition:
         data = build_batch([Record(None, b"x")], timestamp_ms=WALL + 1000 * offset, base_offset=offset)
         data[12:16] = bytes(4)
         partition.append_from_leader(data, WALL)
-    partition.hear_of_watermark(2, 0)
+    partition.adopt_watermark(2, 0)
     partition.update(registration(leader=1, leader_epoch=1, partition_epoch=1), now_ms=0)
     return partition
 

@@ -30,7 +30,10 @@ def part(index, *, watermark=5, log_start=0, records=b"", **more):
 
 def told(session, *answers):
     """Return the partitions of `answers` that the session sends."""
-    return [index for (_, index), _ in session.news([(("t", answer.partition_index), answer) for answer in answers])]
+    return [
+        index
+        for (_, index), _ in session.changed_answers([(("t", answer.partition_index), answer) for answer in answers])
+    ]
 
 
 def test_a_partition_is_told_of_when_something_about_it_is_new():

@@ -250,7 +250,7 @@ def test_a_follower_cuts_its_log_where_the_leaders_departs_and_never_at_the_wate
     partition.update(registration(leader=1), now_ms=0)
     for offset, value in enumerate("abc"):
         partition.append_from_leader(stamped(value, epoch=0, base_offset=offset), wall_ms=0)
-    partition.hear_of_watermark(1, 0)
+    partition.adopt_watermark(1, 0)
     partition.update(registration(leader=3, leader_epoch=2, partition_epoch=1), now_ms=0)
     assert partition.log.log_end_offset == 3
     assert partition.diverged(epoch=0, end_offset=2) == 2
@@ -273,7 +273,7 @@ def test_a_followers_watermark_never_passes_its_own_end():
     partition = replica(me=2)
     partition.update(registration(leader=1), now_ms=0)
     partition.append_from_leader(stamped("a", epoch=0), wall_ms=0)
-    partition.hear_of_watermark(10, 0)
+    partition.adopt_watermark(10, 0)
     assert partition.log.high_watermark == 1
 
 

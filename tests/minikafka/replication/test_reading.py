@@ -20,7 +20,7 @@ def follower():
         data[:8] = offset.to_bytes(8, "big")
         data[12:16] = bytes(4)  # the leader's epoch
         partition.append_from_leader(data, WALL)
-    partition.hear_of_watermark(1, 0)
+    partition.adopt_watermark(1, 0)
     return partition
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from minikafka.controller.image import MetadataImage, ResourceType
-from minikafka.settings.effective import Effective, Said
+from minikafka.settings.effective import Effective, Synonym
 from minikafka.settings.group_options import GROUP_OPTIONS
 from minikafka.settings.options import OPTIONS, defaults
 from minikafka.settings.topic_options import TOPIC_OPTIONS, Source
@@ -24,25 +24,27 @@ def effective(*dynamic, **file):
 
 
 LAYERS = [
-    ((TOPIC, "t", "retention.ms", "1"), Said("retention.ms", "1", OWN)),
-    ((BROKER, "1", "log.retention.ms", "2"), Said("log.retention.ms", "2", ME)),
-    ((BROKER, "", "log.retention.ms", "3"), Said("log.retention.ms", "3", ALL)),
+    ((TOPIC, "t", "retention.ms", "1"), Synonym("retention.ms", "1", OWN)),
+    ((BROKER, "1", "log.retention.ms", "2"), Synonym("log.retention.ms", "2", ME)),
+    ((BROKER, "", "log.retention.ms", "3"), Synonym("log.retention.ms", "3", ALL)),
 ]
 
 
 @pytest.mark.parametrize("first", range(4))
 def test_the_topics_own_goes_before_this_brokers_before_all_brokers_before_the_file(first):
     seen = effective(*[said for said, _ in LAYERS[first:]], log_retention_ms="4")
-    holds = [holds for _, holds in LAYERS[first:]] + [Said("log.retention.ms", "4", FILE)]
+    holds = [holds for _, holds in LAYERS[first:]] + [Synonym("log.retention.ms", "4", FILE)]
     option = TOPIC_OPTIONS.options["retention.ms"]
     assert seen.of_topic("t", option) == holds[0]
-    assert seen.told_of_topic("t", option) == [*holds, Said("log.retention.hours", "168", DEFAULT)]
+    assert seen.synonyms_of_topic("t", option) == [*holds, Synonym("log.retention.hours", "168", DEFAULT)]
     assert seen.topic_value("t", "retention.ms") == int(holds[0].value)
 
 
 def test_settings_of_other_topics_and_brokers_do_not_apply():
     seen = effective((TOPIC, "u", "retention.ms", "1"), (BROKER, "2", "log.retention.ms", "2"))
-    assert seen.of_topic("t", TOPIC_OPTIONS.options["retention.ms"]) == Said("retention.ms", str(7 * DAY_MS), DEFAULT)
+    assert seen.of_topic("t", TOPIC_OPTIONS.options["retention.ms"]) == Synonym(
+        "retention.ms", str(7 * DAY_MS), DEFAULT
+    )
 
 
 @pytest.mark.parametrize(
@@ -64,28 +66,28 @@ def test_the_smaller_unit_goes_first_and_less_than_nothing_is_no_limit(file, val
 def test_a_retention_in_hours_applies_and_is_described_without_its_source():
     seen = effective(log_retention_hours="24")
     option = TOPIC_OPTIONS.options["retention.ms"]
-    assert seen.of_topic("t", option) == Said("log.retention.hours", str(DAY_MS), FILE)
-    assert seen.told_of_topic("t", option) == []
-    assert seen.told_of_broker("log.retention.hours") == [
-        Said("log.retention.hours", "24", FILE),
-        Said("log.retention.hours", "168", DEFAULT),
+    assert seen.of_topic("t", option) == Synonym("log.retention.hours", str(DAY_MS), FILE)
+    assert seen.synonyms_of_topic("t", option) == []
+    assert seen.synonyms_of_broker("log.retention.hours") == [
+        Synonym("log.retention.hours", "24", FILE),
+        Synonym("log.retention.hours", "168", DEFAULT),
     ]
 
 
 def test_a_setting_without_a_broker_fallback_has_a_default_without_synonyms():
     option = TOPIC_OPTIONS.options["leader.replication.throttled.replicas"]
     seen = effective()
-    assert (seen.of_topic("t", option).value, seen.told_of_topic("t", option)) == ("", [])
+    assert (seen.of_topic("t", option).value, seen.synonyms_of_topic("t", option)) == ("", [])
 
 
 def test_a_brokers_setting_is_told_with_its_default_and_null_without_one():
     seen = effective((BROKER, "1", "log.cleaner.threads", "2"))
-    assert seen.told_of_broker("log.cleaner.threads") == [
-        Said("log.cleaner.threads", "2", ME),
-        Said("log.cleaner.threads", "1", DEFAULT),
+    assert seen.synonyms_of_broker("log.cleaner.threads") == [
+        Synonym("log.cleaner.threads", "2", ME),
+        Synonym("log.cleaner.threads", "1", DEFAULT),
     ]
     assert (seen.of_broker("log.cleaner.threads"), seen.of_broker("broker.rack")) == ("2", None)
-    assert seen.told_of_broker("node.id") == [Said("node.id", "1", FILE)]
+    assert seen.synonyms_of_broker("node.id") == [Synonym("node.id", "1", FILE)]
 
 
 def test_a_brokers_value_has_its_type():
@@ -98,9 +100,11 @@ def test_a_brokers_value_has_its_type():
 def test_a_groups_own_setting_stands_alone_and_a_brokers_is_its_default():
     session = GROUP_OPTIONS.options["consumer.session.timeout.ms"]
     name = session.name
-    assert effective().of_group("g", session) == Said(name, "45000", DEFAULT)
-    assert effective(group_consumer_session_timeout_ms="50000").of_group("g", session) == Said(name, "50000", DEFAULT)
-    assert effective((GROUP, "g", name, "8")).of_group("g", session) == Said(name, "8", Source.GROUP)
+    assert effective().of_group("g", session) == Synonym(name, "45000", DEFAULT)
+    assert effective(group_consumer_session_timeout_ms="50000").of_group("g", session) == Synonym(
+        name, "50000", DEFAULT
+    )
+    assert effective((GROUP, "g", name, "8")).of_group("g", session) == Synonym(name, "8", Source.GROUP)
 
 
 def test_dynamic_settings_are_listed_by_resource():

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from minikafka.settings.kinds import Double, told, type_of
+from minikafka.settings.kinds import Double, described_text, type_of
 from minikafka.settings.options import OPTIONS, defaults, given
 from serving.config import Given, SettingError
 from tests.golden.files import FOLDER
@@ -125,5 +125,5 @@ def test_what_a_file_says_is_told_by_kafkas_names():
 )
 def test_fractions_are_printed_as_java_does(value, text):
     """Double.toString."""
-    assert told(Double(), value) == text
+    assert described_text(Double(), value) == text
     assert Double().read(text, OPTIONS.named["log.cleaner.io.max.bytes.per.second"]) == value
