@@ -259,7 +259,7 @@ BUGS = [
         Change(Fetcher.unflushed, "for key in named", "for key in ()"),
         verdict="in sync: broker", needs=under(*POWER_CUTS, flushed=True), seed=2),
     Bug("no-fsync-by-default", "If no flush setting is given, a broker acknowledges records that are not durable.",
-        Change(effective.holding, " and flushes_by_time(own, layers)", ""),
+        Change(effective.value_in_effect, " and flushes_by_time(own, layers)", ""),
         verdict="in sync: broker", needs=without_transactions(nothing_set), seed=1),
     Bug("deletion-not-durable", "DeleteRecords is answered before the new start of the log is durable.",
         Change(Partition.start_of_own_log, "self.log.durable_start_offset if self.flush_counts else ", ""),
