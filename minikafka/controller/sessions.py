@@ -59,8 +59,8 @@ class Sessions:
     ) -> None:
         """Give every unfenced broker a session when this controller becomes active.
 
-        A session continues from its last heartbeat to this controller, or starts now if there was none.  LEFT_AT_LEAST sets the
-        minimum time that remains.
+        A session continues from the broker's last heartbeat to this controller, or starts now if there was none.
+        LEFT_AT_LEAST sets the minimum time that remains.
         """
         self.by_broker = {}
         oldest_heard_ms = now_ms - self.timeout_ms + int(self.timeout_ms * LEFT_AT_LEAST)
