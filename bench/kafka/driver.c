@@ -39,7 +39,7 @@
 
 enum { BROKERS_MAX = 64, FRAMES_A_WRITE = 64, ERRORS_MAX = 200, RECEIVE_SIZE = 1 << 16, FRAME_MAX = 1 << 30 };
 constexpr int64_t SECOND = 1000000000;
-constexpr int64_t PATIENCE_S = 30; /* how long to wait for leaders, and for the last responses */
+constexpr int64_t DEADLINE_S = 30; /* how long to wait for leaders, and for the last responses */
 
 static struct {
     const char *bootstrap, *topic, *configs[16];
@@ -293,7 +293,7 @@ static bool leaders_serve(void) {
 static void find_leaders(int wanted) { /* wanted: the expected number of partitions, or 0 for any */
     Buffer frame = {0};
     int fd = dial_bootstrap(), led;
-    int64_t deadline = now_ns() + PATIENCE_S * SECOND;
+    int64_t deadline = now_ns() + DEADLINE_S * SECOND;
     for (;;) {
         begin_request(&frame, METADATA, 4, false);
         put32(&frame, 1);
@@ -312,7 +312,7 @@ static void find_leaders(int wanted) { /* wanted: the expected number of partiti
 static int64_t new_producer_id(void) {
     Buffer frame = {0};
     int fd = dial_bootstrap(), code;
-    int64_t id, deadline = now_ns() + PATIENCE_S * SECOND;
+    int64_t id, deadline = now_ns() + DEADLINE_S * SECOND;
     do {
         begin_request(&frame, INIT_PRODUCER_ID, 0, false);
         put_string(&frame, NULL);
@@ -630,7 +630,7 @@ static void run(Connection *connections, int count, bool paced) {
             if (!pacer->flying) launch(pacer, now), flush(events, pacer);
         }
         if (!options.once && now > deadline) stopping = true;
-        if (now > deadline + PATIENCE_S * SECOND) die("responses are still missing after %ld s", (long)PATIENCE_S);
+        if (now > deadline + DEADLINE_S * SECOND) die("responses are still missing after %ld s", (long)DEADLINE_S);
         flying = 0;
         for (int number = 0; number < count && !flying; number++) flying = connections[number].flying;
     } while (flying || (!stopping && (paced || options.acks == 0)));

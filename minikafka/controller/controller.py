@@ -130,7 +130,7 @@ class Controller:
 
     def stood_still(self, for_ms: int, now_ms: int) -> None:
         """Extend all sessions after this process was paused for `for_ms`, because unread heartbeats may be waiting."""
-        self.state.sessions.excuse(for_ms, now_ms)
+        self.state.sessions.extend_all(for_ms, now_ms)
 
     def tick(self, now_ms: int) -> list[Decision]:
         """Return the decisions that are due by the clock: at most one, because each must build on the previous one.

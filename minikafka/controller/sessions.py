@@ -75,10 +75,10 @@ class Sessions:
             leaving_at = offset if broker.in_controlled_shutdown else None
             self.by_broker[broker.id] = Session(broker.epoch, heard_ms, leaving_at=leaving_at)
 
-    def excuse(self, stood_still_ms: int, now_ms: int) -> None:
+    def extend_all(self, paused_ms: int, now_ms: int) -> None:
         """Extend all sessions by the time for which this controller was paused and could not hear heartbeats."""
         for session in self.by_broker.values():
-            session.heard_ms = min(session.heard_ms + stood_still_ms, now_ms)
+            session.heard_ms = min(session.heard_ms + paused_ms, now_ms)
 
     def heard(self, broker_id: int, broker_epoch: int, now_ms: int, metadata_offset: int = -1) -> Session:
         """Extend a broker's session, and return it.  A new broker epoch begins a new session."""

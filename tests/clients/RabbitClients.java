@@ -29,7 +29,7 @@ import java.util.concurrent.TimeUnit;
  * test_amqp_client.py names the stories.
  */
 public final class RabbitClients {
-    static final int PATIENCE_S = 60;
+    static final int DEADLINE_S = 60;
 
     public static void main(String[] words) throws Exception {
         ConnectionFactory factory = new ConnectionFactory();
@@ -62,14 +62,14 @@ public final class RabbitClients {
                     new BasicProperties.Builder().deliveryMode(2).priority(number % 6).headers(headers).build();
             channel.basicPublish("news", "weather.today", true, properties, String.valueOf(number).getBytes(UTF_8));
         }
-        channel.waitForConfirmsOrDie(PATIENCE_S * 1000L);
+        channel.waitForConfirmsOrDie(DEADLINE_S * 1000L);
 
         BlockingQueue<Delivery> arriving = new LinkedBlockingQueue<>();
         channel.basicQos(10);
         channel.basicConsume("java", false, (tag, delivery) -> arriving.add(delivery), tag -> {});
         List<Integer> priorities = new ArrayList<>();
         for (int number = 0; number < 100; number++) {
-            Delivery delivery = arriving.poll(PATIENCE_S, TimeUnit.SECONDS);
+            Delivery delivery = arriving.poll(DEADLINE_S, TimeUnit.SECONDS);
             channel.basicAck(delivery.getEnvelope().getDeliveryTag(), false);
             priorities.add(delivery.getProperties().getPriority());
             expect(new TreeMap<>(headers).toString(), new TreeMap<>(delivery.getProperties().getHeaders()).toString());
@@ -97,7 +97,7 @@ public final class RabbitClients {
         loop.setDaemon(true);
         loop.start();
         RpcClientParams asked = new RpcClientParams().channel(connection.createChannel()).exchange("").routingKey("double");
-        expect("haha", new RpcClient(asked.timeout(PATIENCE_S * 1000)).stringCall("ha"));
+        expect("haha", new RpcClient(asked.timeout(DEADLINE_S * 1000)).stringCall("ha"));
     }
 
     static void aMistakeClosesItsChannelOnly(Connection connection) throws IOException {

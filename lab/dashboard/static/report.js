@@ -15,7 +15,7 @@ const flags = Object.entries({ seed: report.seed, ...report.options })
   .map(([name, value]) => (value === true ? `--${name}` : `--${name} ${value}`));
 
 // A count of null is unknown.  Green is only for a chaos test that has checked, and has found nothing wrong.
-const colourOf = ({ kind, count }) => (count === 0 ? "none" : count && kind.startsWith("lost") ? "lost" : "harmed");
+const colourOf = ({ kind, count }) => (count === 0 ? "none" : count && kind.startsWith("lost") ? "lost" : "violated");
 const isHarmed = report.headlines.some(({ count }) => count);
 const { headlines, figures, story = [] } = report.summary ?? report; // an unfinished test has no summary
 
