@@ -61,7 +61,7 @@ PLANTED_BUGS = {
     "STOPS, follower": ("acks=1 and all nodes", Change(hand_over, "leaders_ahead(broker)", "()")),
     "STOPS, start": ("during the start", Change(DataFolders.open, " = self._broker_epoch", "")),
     "CLOCKS": ("a paused coordinator", Change(CoordinatorLog.moment, "running.read()", "now_ms()")),
-    "CLOCKS, controller": ("one node", Change(Sessions.excuse, " + stood_still_ms", "")),
+    "CLOCKS, controller": ("one node", Change(Sessions.extend_all, " + paused_ms", "")),
     "CLOCKS, leader": ("a paused leader", Change(Partition.discount_pause, " + paused_ms", "")),
     "CLOCKS, idle": ("an idle leader", Change(Partition.discount_pause, "now_ms if has_all else ", "")),
     "CLOCKS, segments": ("deleted files", Change(PartitionLog.delete_renamed, "min(when_ms, latest_ms)", "when_ms")),
