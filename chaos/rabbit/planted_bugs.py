@@ -18,7 +18,6 @@ from minirabbit.queues.held_letters import HeldLetters
 from minirabbit.queues.letter_encoding import encode_letter
 from minirabbit.queues.queue import Queue
 from minirabbit.queues.ready_messages import PagedOutNumbers, ReadyMessages
-from minirabbit.queues.work_queue import WorkQueue
 from minirabbit.routing.matchers import FanoutMatcher
 from minirabbit.routing.topic_tree import TopicMatcher
 from minirabbit.store.housekeeping import Housekeeping
@@ -130,7 +129,7 @@ BUGS = [
         Change(Queue.recover, "recover(numbers, priority)", "recover(numbers, 0)"),
         verdict="has priority", needs=under("kill", routes=("ranks",)), seed=1),
     Bug("redelivered-not-set", "The second delivery of a message does not say `redelivered`.",
-        Change(WorkQueue.requeue, "entry.redelivered = True", "pass"),
+        Change(Queue.requeue, "entry.redelivered = True", "pass"),
         verdict="does not say `redelivered`", needs=under(), seed=1),
     Bug("recovered-looks-new", "After a crash, a message that may have been delivered does not say `redelivered`.",
         Change(Recovery._load_segment, "contents.doubtful_below if contents.clean else contents.end", "0"),

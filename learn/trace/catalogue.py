@@ -172,7 +172,7 @@ TRACES = (
         "A persistent message goes into a durable queue, and is confirmed after its fsync. A consumer then gets it. "
         "The broker forgets the message only when the consumer acknowledges it.",
         QUEUE,
-        subject="WorkQueue.deliver_ready",
+        subject="Queue.deliver_ready",
     ),
     BuiltIn(
         "rabbit-routing", 5, "rabbit", "direct, fanout and topic exchanges route one key",

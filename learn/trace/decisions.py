@@ -61,7 +61,7 @@ DECIDING = {
     "FanoutMatcher.match":        "return",
     "DirectMatcher.match":        "return",
     "Routing.route":              "",
-    "WorkQueue.deliver_ready":    "consumer is None",
+    "Queue.deliver_ready":        "consumer is None",
     # Kafka
     "is_lagging":                 YES,
     "Partition.shrink_isr":       "self._propose(",

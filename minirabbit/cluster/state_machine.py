@@ -3,7 +3,7 @@
     a client publishes ──▶ its node proposes an entry ──▶ a majority stores it ──▶ every node applies it
                                                                                     └─▶ the client's node confirms
 
-Each copy is an ordinary queue (queues/work_queue.py), which knows nothing of Raft.  The copies stay equal because they get
+Each copy is an ordinary queue (queues/queue.py), which knows nothing of Raft.  The copies stay equal because they get
 the same commands in the same order.  Subscriptions and acknowledgements are commands too.  So every node knows which
 consumer holds which message, and a new leader has nothing to recover.
 

@@ -2,13 +2,12 @@
 
 In reading order:
 
-    work_queue.py     the way of a message: ready, delivered, settled
-    queue.py          a classic queue: publishing, dead letters, consumers, policies and deletion
-    tracked_queue.py  its bookkeeping: memory, and the log on the disk
+    queue.py          a classic queue, and the way of a message: published, delivered, settled
     consumers.py      prefetch limits and round-robin dispatch
     entry.py          one message in one queue
     ready_messages.py the ready messages, in order: ten million of them take 80 MB
     paged_out.py      the messages that only the log holds, when memory is short
+    purging.py        how the log learns of a purge
     rules.py          limits, from the declaration and from policies;  limits.py: what exceeds them is dropped
     sparing.py        the messages that a length limit leaves out, because a consumer has room for them
     dead_letters.py   the history of a dead letter, and the end of cycles;  death_history.py: the entries of that history

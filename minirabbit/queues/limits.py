@@ -103,13 +103,6 @@ def after_publish(queue: Queue, message: Message) -> None:
     enforce(queue)
 
 
-def after_requeue(queue: Queue) -> None:
-    """Enforce the limits, since the returned messages may have expired, or may make the queue too long."""
-    if queue.spares_consumers:  # a quorum queue delivers before its limit drops messages
-        queue.deliver_ready()
-    enforce(queue)
-
-
 def after_cancel(queue: Queue) -> None:
     """Enforce a classic queue's length limit, against which the messages that it spared for a consumer count again."""
     if queue.kind == CLASSIC and queue.rules.exceeded_by(queue.ready_count, queue.ready_bytes):

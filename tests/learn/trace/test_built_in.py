@@ -79,7 +79,7 @@ DECIDES = {
     "kv-gossip": ["Gossip._probe", "Membership.next_round"],
     "kv-merkle": ["AntiEntropy.exchange"],
     "kv-handoff": ["Handoff.hand_over"],
-    "rabbit": ["WorkQueue.deliver_ready"],
+    "rabbit": ["Queue.deliver_ready"],
     "rabbit-routing": ["DirectMatcher.match", "FanoutMatcher.match", "fits"],
     "rabbit-dead-letters": ["Queue.drop", "Queue.drop_expired"],
     "rabbit-redelivery": ["end_subscriptions"],
