@@ -23,6 +23,17 @@ An election (election.py), and then one command (replication.py):
 Any two majorities share a server.  So a term has at most one leader, and each later leader has all committed entries.
 The same messages, ticks and random numbers always give the same outputs, so a simulation can find a bug and repeat it.
 
+The paper's Figure 2 has the whole algorithm on one page.  Its boxes are here:
+
+    State                `BasicNode.__init__`; log.py has the entries, and `replication.Progress` nextIndex and matchIndex
+    RequestVote RPC      `election.answer_vote`, with the rule `election.grants_vote`
+    AppendEntries RPC    `replication.receive_append`; a heartbeat is a message of its own (heartbeats.py)
+    Rules: all servers   `BasicNode.step` compares the terms; the caller applies `ready.committed`
+    Rules: followers     `HANDLERS` answers candidates and leaders; `BasicNode.tick` notices the election timeout
+    Rules: candidates    `election.run_for_election`, and then `election.count_vote`
+    Rules: leaders       `BasicNode.propose`, `replication.update_followers` and `replication.receive_reply`, with the
+                         rule `replication.commit_index`
+
 Source: [R] Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm", extended version, 2014;
 [T] Ongaro's thesis, 2014.  The shape is etcd's raft.
 """

@@ -39,7 +39,7 @@ class Node(BasicNode):
     """One server.  The caller feeds it by `step`, `tick` and `propose`, and does the work of `ready`."""
 
     handlers = HANDLERS | {
-        ReadIndex: (LEADING, reading.receive_ask),
+        ReadIndex: (LEADING, reading.receive_request),
         ReadIndexReply: (ANY, reading.receive_index),
         TimeoutNow: (NOT_LEADING, transfer.receive_timeout_now),
     }
@@ -101,7 +101,7 @@ class Node(BasicNode):
         No reply comes after a change of leader or a lost message, so ask again after a while.  Raises NotLeader if no
         leader is known.
         """
-        reading.ask(self, context)
+        reading.begin(self, context)
 
     def forget_progress(self, member: int) -> None:
         """Find out again which entries `member` has, because it may have lost some.  Only a leader has to do anything.

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 class WaitingRead:
     """A read that waits at the leader."""
 
-    asker: int
+    requester: int
+    """The server at which the read began: a follower, or the leader itself."""
     context: bytes
     index: int | None
     """The commit index when the read came, or None if the leader had not yet committed an entry of its term."""
@@ -37,7 +38,7 @@ class WaitingRead:
     """The first heartbeat round that begins after the read came."""
 
 
-def ask(node: Node, context: bytes) -> None:
+def begin(node: Node, context: bytes) -> None:
     """Begin a linearizable read.  A follower asks its leader for the index.  Raises NotLeader if it knows none."""
     if node.role is Role.LEADER:
         accept(node, node.id, context)
@@ -47,15 +48,15 @@ def ask(node: Node, context: bytes) -> None:
         raise NotLeader(None)
 
 
-def receive_ask(node: Node, message: ReadIndex) -> None:
+def receive_request(node: Node, message: ReadIndex) -> None:
     """Take a follower's request for a read index."""
     accept(node, message.sender, message.context)
 
 
-def accept(node: Node, asker: int, context: bytes) -> None:
+def accept(node: Node, requester: int, context: bytes) -> None:
     """Note the commit index for a read, which then waits until a round of heartbeats confirms that we still lead."""
     index = node.log.committed if node.has_committed_in_its_term() else None
-    node.waiting_reads.append(WaitingRead(asker, context, index, node.round + 1))
+    node.waiting_reads.append(WaitingRead(requester, context, index, node.round + 1))
     node.heartbeats_due = True
     release(node)  # a leader that is the only voter needs no replies
 
@@ -68,10 +69,10 @@ def release(node: Node) -> None:
     while node.waiting_reads and node.waiting_reads[0].round <= acknowledged:
         read = node.waiting_reads.popleft()
         index = node.log.committed if read.index is None else read.index
-        if read.asker == node.id:
+        if read.requester == node.id:
             node.outbox.reads.append(ReadState(read.context, index))
         else:
-            node.send(ReadIndexReply(node.id, read.asker, node.term, read.context, index))
+            node.send(ReadIndexReply(node.id, read.requester, node.term, read.context, index))
 
 
 def receive_index(node: Node, message: ReadIndexReply) -> None:

@@ -65,7 +65,7 @@ def told(message: Message) -> str:
             transfer = ", by the leader's wish" if isinstance(message, RequestVote) and message.transfer else ""
             return f"{question} in term {message.term}? last entry {message.last_index} of term {message.last_term}{transfer}"
         case AppendEntries():
-            new = " ".join(map(entry_told, message.entries)) or "nothing"
+            new = " ".join(map(describe_entry, message.entries)) or "nothing"
             return f"after {message.previous_index}/{message.previous_term}: {new}; committed {message.commit}"
         case AppendReply(agreed=True):
             return f"equal up to {message.index}"
@@ -90,7 +90,7 @@ def told(message: Message) -> str:
             return "yes" if message.granted else f"no, it is term {message.term}"
 
 
-def entry_told(entry: Entry) -> str:
+def describe_entry(entry: Entry) -> str:
     match entry.kind:
         case EntryKind.NO_OP:
             what = "no-op"
@@ -256,7 +256,7 @@ class Story:
             self.restored(id, ready.snapshot)
         self.invariants.applied(id, ready.committed)
         if ready.committed:
-            self.lines.append(f"    {id}: applies {', '.join(map(entry_told, ready.committed))}")
+            self.lines.append(f"    {id}: applies {', '.join(map(describe_entry, ready.committed))}")
         self.states[id] += [entry.data.decode() for entry in ready.committed if entry.kind is EntryKind.COMMAND]
         for read in ready.reads:
             self.invariants.read_answered(read.context, read.index)
