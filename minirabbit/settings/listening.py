@@ -105,8 +105,7 @@ def limit_depth(context: ssl.SSLContext, depth: int) -> None:
     class CheckedConnection(ssl.SSLObject):
         def do_handshake(self) -> None:
             super().do_handshake()
-            # Before Python 3.13, only the inner object has this method.
-            chain = self._sslobj.get_verified_chain() or ()  # type: ignore[attr-defined]
+            chain = self.get_verified_chain()
             if len(chain) > depth + 2:  # the client's own certificate and the root do not count
                 raise ssl.SSLCertVerificationError(f"the client's chain has more than {depth} intermediate authorities")
 
