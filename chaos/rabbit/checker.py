@@ -158,7 +158,7 @@ class History:
         delivery.reader.deliveries.append(delivery)
 
     def _report_delivery(self, delivery: Delivery, kind: stories.Kind, reason: Violated) -> None:
-        text = f"{told(delivery)}: {reason}{self.story(delivery.message)}"
+        text = f"{describe(delivery)}: {reason}{self.story(delivery.message)}"
         queue = stories.name_of(delivery.queue)
         evidence = [moment_of(reason.earlier)] if isinstance(reason, Contradicted) else []
         if kind == stories.WRONG_ROUTE:
@@ -530,7 +530,7 @@ class History:
         events = [
             (
                 each.at,
-                f"{self.incarnation_label} {each.reader.incarnation}: {told(each)}; then {each.settled or 'nothing'}",
+                f"{self.incarnation_label} {each.reader.incarnation}: {describe(each)}; then {each.settled or 'nothing'}",
             )
             for (name, _), deliveries in self.deliveries.items()
             if name == message.name
@@ -547,7 +547,7 @@ def moment_of(delivery: Delivery) -> Moment:
     return Moment(delivery.at, f"{received}, and {SETTLEMENTS[delivery.settled]}")
 
 
-def told(delivery: Delivery) -> str:
+def describe(delivery: Delivery) -> str:
     """Describe a delivery in a few words."""
     flag = ", redelivered" if delivery.flagged else ""
     return f"{delivery.message.name!r} from {delivery.queue.name!r}{flag}"

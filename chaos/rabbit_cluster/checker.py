@@ -16,7 +16,7 @@ from math import inf
 
 from chaos.frame import Violated
 from chaos.rabbit import checker, stories
-from chaos.rabbit.checker import Windows, told
+from chaos.rabbit.checker import Windows, describe
 from chaos.rabbit.queues import Queue
 from chaos.rabbit.records import NO_ACK, Delivery, Message
 from chaos.rabbit_cluster.queues import QUEUES, ROUTES
@@ -99,7 +99,7 @@ class History(checker.History):
             for delivery in deliveries:
                 why = self._why_not_final(delivery, deliveries)
                 if why:
-                    text = f"{told(delivery)} was settled for certain, {why}{self.story(delivery.message)}"
+                    text = f"{describe(delivery)} was settled for certain, {why}{self.story(delivery.message)}"
                     moments = self.moments_of(delivery.message, delivery.queue)
                     raise Violated(with_story(text, *stories.MESSAGE_IS_BACK, *moments))
         self._check_single_active()

@@ -189,7 +189,7 @@ def whole_batches(buffer: memoryview, offset: int) -> Iterator[Batch]:
         offset += batch.size
 
 
-def promised_behind(content: bytes, offset: int, after: int) -> int:
+def guaranteed_behind(content: bytes, offset: int, after: int) -> int:
     """Search for intact batches after a corrupt part; return the last batch that they declare durable, or 0.
 
     after  the number of the last batch before the corrupt part; the batches found must have higher numbers

@@ -118,13 +118,13 @@ class Gathering:
     def encode(
         self,
         number: int,
-        promise: int,
+        guaranteed_batch: int,
         first: int,
         notes: list[bytes],
         let_go: Callable[[Gathering], set[int]],
         new_owner: Callable[[int], int | None] = lambda queue: None,
     ) -> bytearray:
-        """Return the encoded batch.  batch.py explains `number`, `promise` (there: durable) and `first`.
+        """Return the encoded batch.  batch.py explains `number`, `guaranteed_batch` (there: durable) and `first`.
 
         notes      to be written before those of the queues
         let_go     returns the messages whose bodies were needed until this turn.  Only these bodies can be shared,
@@ -141,7 +141,7 @@ class Gathering:
             if values:
                 notes.append(encode_note(RETURNED, values, queue))
         if not self.kept:
-            return encode_batch(number, promise, first, [], notes, ())
+            return encode_batch(number, guaranteed_batch, first, [], notes, ())
 
         # Each pair of a message and a queue gets a row.
         rows: list[bytes] = []
@@ -196,4 +196,4 @@ class Gathering:
             if owner is not None and queue not in self.owners:
                 self.owners[queue] = owner
                 notes.append(encode_note(OWNER, array("Q", (owner,)), queue))
-        return encode_batch(number, promise, first, rows, notes, data)
+        return encode_batch(number, guaranteed_batch, first, rows, notes, data)

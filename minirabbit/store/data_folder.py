@@ -186,7 +186,7 @@ class DataFolder:
 
     def stamp(self) -> None:
         """Record in both stores how far both are durable."""
-        self._stamps.advance(Positions(self.definitions.durable, self.log.promise))
+        self._stamps.advance(Positions(self.definitions.durable, self.log.guaranteed_batch))
 
     def stamp_new_definitions(self) -> None:
         """Call `stamp` if more definitions are durable than the stamps say."""

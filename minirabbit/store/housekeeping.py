@@ -113,7 +113,7 @@ class Housekeeping:
 
         Without a later batch, the next start could not tell how far the log had come.
         """
-        return segment.touched_by <= self._log.durable_batch and segment.last_batch < self._log.promise
+        return segment.touched_by <= self._log.durable_batch and segment.last_batch < self._log.guaranteed_batch
 
     async def _delete_unneeded(self) -> None:
         """Delete unneeded segments, then the segments whose notes referred only to those, and so on."""

@@ -7,7 +7,7 @@ import re
 
 from crc32c import crc32c
 
-from minirabbit.store.batch import FILE_HEADER, SPAN, promised_behind, whole_batches
+from minirabbit.store.batch import FILE_HEADER, SPAN, guaranteed_behind, whole_batches
 from minirabbit.store.contents import Contents, read_table
 from minirabbit.store.errors import LaterVersion
 
@@ -17,21 +17,21 @@ ANY_VERSION = re.compile(rb"minirabbit log \d+\n")
 class Examined:
     """One segment as it was found.
 
-    contents     what its whole batches say
-    last_batch   the number of the last of them; 0 if there is none
-    before_last  the number of the one before it
-    promised     the last batch that was durable, according to this file
-    end          where the whole batches end
-    size         bytes in the file
-    finished     a table of contents ends the file
-    checksum     the crc32c of the file up to `end`
+    contents          what its whole batches say
+    last_batch        the number of the last of them; 0 if there is none
+    before_last       the number of the one before it
+    guaranteed_batch  the last batch that was durable, according to this file
+    end               where the whole batches end
+    size              bytes in the file
+    finished          a table of contents ends the file
+    checksum          the crc32c of the file up to `end`
     """
 
     def __init__(self, path: str, content: bytes) -> None:
         self.path = path
         self.size = len(content)
         self.finished = False
-        self.last_batch = self.promised = self.before_last = 0
+        self.last_batch = self.guaranteed_batch = self.before_last = 0
         self.last_batch_offset = 0  # where the last batch begins
         if not self._read_table(content):
             self._read_batches(path, content)
@@ -47,7 +47,7 @@ class Examined:
         self.contents = contents
         self.finished = True
         self.last_batch = batch.number
-        self.promised = batch.durable
+        self.guaranteed_batch = batch.durable
         self.end = len(content)
         return True
 
@@ -71,13 +71,13 @@ class Examined:
             contents.add_batch(batch, buffer)
             self.before_last = self.last_batch
             self.last_batch = batch.number
-            self.promised = batch.durable
+            self.guaranteed_batch = batch.durable
             self.last_batch_offset = batch.offset
             self.end = batch.offset + batch.size
         self.contents = contents or Contents(0)
 
         if self.end < self.size:  # a batch behind the broken place may prove that the broken one was durable
-            self.promised = max(self.promised, promised_behind(content, self.end, self.last_batch))
+            self.guaranteed_batch = max(self.guaranteed_batch, guaranteed_behind(content, self.end, self.last_batch))
         self.checksum = crc32c(buffer[: self.end])
 
     def cut(self, content: bytes) -> None:

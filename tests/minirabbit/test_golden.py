@@ -14,13 +14,16 @@ from tooling.processes.child import Child, free_port, our_program
 from tooling.processes.peer import Peer, running
 from tooling.processes.rabbit import rabbit_answers
 
-TOLD = [(path.stem, story) for path in sorted(STORIES.glob("*.txt")) for story in read_stories(path) if story.title]
-SURVIVING = [story for theme, story in TOLD if theme in NEED_A_PROCESS]
+ALL_STORIES = [
+    (path.stem, story) for path in sorted(STORIES.glob("*.txt")) for story in read_stories(path) if story.title
+]
+SURVIVING = [story for theme, story in ALL_STORIES if theme in NEED_A_PROCESS]
 
 
 @pytest.mark.heavy
 @pytest.mark.parametrize(
-    "story", [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in TOLD if theme not in NEED_A_PROCESS]
+    "story",
+    [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in ALL_STORIES if theme not in NEED_A_PROCESS],
 )
 def test_our_broker_answers_as_rabbitmq_did(story: Story) -> None:
     assert [str(step) for step in replay(story, known_differences())] == []
@@ -45,7 +48,7 @@ def cluster() -> Iterator[ClusterWorld]:
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("far_home", [False, True], ids=["home here", "home elsewhere"])
-@pytest.mark.parametrize("story", [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in TOLD])
+@pytest.mark.parametrize("story", [pytest.param(story, id=f"{theme}: {story.title}") for theme, story in ALL_STORIES])
 def test_a_follower_answers_as_rabbitmq_did(cluster: ClusterWorld, story: Story, far_home: bool) -> None:
     cluster.far_home = far_home
     assert [str(step) for step in unlike(story, cluster, known_differences() + IN_A_CLUSTER)] == []
@@ -82,7 +85,7 @@ def test_what_survives_a_restart_of_rabbitmq_survives_one_of_ours() -> None:
 
 
 def test_each_known_difference_is_met() -> None:
-    recorded = [(line.text, answer) for _, story in TOLD for line in story.lines for answer in line.answers]
+    recorded = [(line.text, answer) for _, story in ALL_STORIES for line in story.lines for answer in line.answers]
     met = set()
     for row in (rows := known_differences()):
         changed = [(request, row.apply(request, answer)) for request, answer in recorded]

@@ -503,14 +503,17 @@ def test_a_bug_in_a_handler_that_has_waited_closes_its_connection(cluster, clien
 
 @pytest.mark.parametrize("node", "abc")
 def test_a_direct_reply_finds_its_client_through_any_node_and_only_while_it_waits(cluster, node):
-    asker, answerer = cluster.b.client(), getattr(cluster, node).client()
-    asker.consume(PSEUDO_QUEUE, no_ack=True)
-    name = asker.session.channels[1].reply_name
-    assert answerer.counts(name) == (0, 1)
-    answerer.publish(b"not a reply", name, "amq.direct")
-    answerer.publish(b"reply", name)
-    assert asker.call(m.BasicCancel("c")) == [(m.BasicDeliver("c", 1, False, "", name), b"reply"), m.BasicCancelOk("c")]
-    assert answerer.call(m.QueueDeclare(queue=name, passive=True))[0].reply_code == 404
+    requester, responder = cluster.b.client(), getattr(cluster, node).client()
+    requester.consume(PSEUDO_QUEUE, no_ack=True)
+    name = requester.session.channels[1].reply_name
+    assert responder.counts(name) == (0, 1)
+    responder.publish(b"not a reply", name, "amq.direct")
+    responder.publish(b"reply", name)
+    assert requester.call(m.BasicCancel("c")) == [
+        (m.BasicDeliver("c", 1, False, "", name), b"reply"),
+        m.BasicCancelOk("c"),
+    ]
+    assert responder.call(m.QueueDeclare(queue=name, passive=True))[0].reply_code == 404
 
 
 def test_a_reply_for_a_virtual_host_that_is_gone_finds_nobody(cluster):

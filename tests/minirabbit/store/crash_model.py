@@ -110,7 +110,7 @@ class Life:
 
     def _on_durable(self, batch: int) -> None:
         self.model.durable = batch
-        self.stamps.advance(Positions(self.definitions.durable, self.log.promise))
+        self.stamps.advance(Positions(self.definitions.durable, self.log.guaranteed_batch))
 
     def _read_back(self, queue: int, recovered) -> tuple[Held, ...]:
         line = []
