@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Output(Protocol):
-    """The way to the client.  Consumers write to `out` themselves, which saves a call for each delivery."""
+    """The way to the client."""
 
     out: list[bytes]  # the frames that leave at the end of this turn
     unsent_bytes: int  # the size of the deliveries in `out`

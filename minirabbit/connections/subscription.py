@@ -66,17 +66,13 @@ class Subscription(Consumer):
             channel.unacked[tag] = entry
         session = channel.session
         frames = self._deliveries.frames(tag, redelivered, message.address, message.header, message.body)
-        out = session.out
-        if not out:  # as `Session.send` does it, without the call
-            session.broker.to_flush[session] = None
-        out.append(frames)
-        unsent_bytes = session.unsent_bytes + len(frames)
-        session.unsent_bytes = unsent_bytes
+        session.send(frames)
+        session.unsent_bytes += len(frames)
 
         # Pause this client's deliveries if it has had enough for one turn.
-        queue = self.queue
-        if unsent_bytes > TURN_BYTES or (
-            queue is not None and queue.ready_count and (unsent_bytes > BACKLOG_BYTES or len(out) > BACKLOG_MESSAGES)
+        has_backlog = self.queue is not None and self.queue.ready_count
+        if session.unsent_bytes > TURN_BYTES or (
+            has_backlog and (session.unsent_bytes > BACKLOG_BYTES or len(session.out) > BACKLOG_MESSAGES)
         ):
             self.set_paused(True)
             session.throttle()
