@@ -120,7 +120,7 @@ class Report(frame.Report):
     violations: list[str] = field(default_factory=list)
     operations: list[str] = field(default_factory=list)  # what owners and operators have done
     lost: int = field(default=0, kw_only=True)  # confirmed messages, also those that a queue was allowed to lose
-    duplicated: int = field(default=0, kw_only=True)  # messages that came again after a consumer had sent its ack
+    doubled: int = field(default=0, kw_only=True)  # messages that came again after a consumer had sent its ack
     had_to_survive: int = field(default=0, kw_only=True, repr=False)
     wrongly_lost: int = field(default=0, kw_only=True, repr=False)
     final_crashes: int = field(default=0, kw_only=True, repr=False)  # after the rounds, with empty queues
@@ -128,7 +128,7 @@ class Report(frame.Report):
     def losses(self) -> Losses:
         anomalies = [
             Anomaly("lost", self.lost, f"as RabbitMQ allows for {self.MAY_BE_LOST}"),
-            Anomaly("delivered again after an ack", self.duplicated, "as RabbitMQ allows"),
+            Anomaly("delivered again after an ack", self.doubled, "as RabbitMQ allows"),
         ]
         return Losses(sum(self.faults.values()), self.confirmed, "confirmed messages", anomalies)
 
@@ -139,9 +139,7 @@ class Report(frame.Report):
         )
         permitted = [Anomaly("lost", self.lost - self.wrongly_lost, f"as RabbitMQ allows for {self.MAY_BE_LOST}")]
         if not self.violations:  # otherwise, some of these may be the violation
-            permitted.append(
-                Anomaly("delivered again", self.duplicated, "since an ack can get lost with its connection")
-            )
+            permitted.append(Anomaly("delivered again", self.doubled, "since an ack can get lost with its connection"))
         return Summary(guaranteed, permitted, self.unknown, self.refused, self.longest_unavailability_s)
 
     def rows(self) -> dict[str, object]:
@@ -169,7 +167,7 @@ class Report(frame.Report):
         again = (
             each for of_message in history.deliveries.values() for each in of_message[:-1] if each.settled == "ack"
         )
-        self.lost, self.duplicated = len(history.lost), len({each.message for each in again})
+        self.lost, self.doubled = len(history.lost), len({each.message for each in again})
         self.had_to_survive = history.had_to_survive
         self.wrongly_lost = len(history.wrongly_lost)
         recording.lost(history.lost)
