@@ -13,7 +13,7 @@ import pytest
 from lb.l4 import udp_proxy
 from lb.legs import client_leg
 from lb.legs.leg import GIVING_WAY, LAST_BYTES_SECONDS, RESET_ON_CLOSE, Leg
-from lb.legs.tunnel import DESTINATION_IS_SLOW
+from lb.legs.tunnel import DESTINATION_IS_SLOW, Pipe
 from lb.wire import proxy_protocol
 from lb.wire.tls import Tls
 from serving.connection import RELAY_LIMITS
@@ -47,6 +47,24 @@ async def test_a_client_that_has_ended_its_direction_still_gets_the_answer(rig, 
     assert await client.reader.read() == data
     await eventually(rig.log)
     assert [(line["bytes"], len(line["backends"]), line["error"]) for line in rig.log()] == [(size, 2, None)]
+
+
+@on_sockets
+async def test_an_edit_of_pipe_copy_reaches_both_directions(rig, monkeypatch):
+    """The chapter links `Pipe.copy` as the line that passes each read on."""
+
+    async def echo(peer):
+        while data := await peer.reader.read(100):
+            peer.write(data)
+
+    copy = Pipe.copy
+    monkeypatch.setattr(Pipe, "copy", lambda pipe, data: copy(pipe, data + b"!"))
+    await rig.origin(script=echo)
+    await rig.start(TCP)
+    client = await rig.connect()
+    for word in b"early", b"late":  # the first may arrive before the tunnel is open
+        client.write(word)
+        assert await client.reader.read(100) == word + b"!!"
 
 
 @on_sockets
