@@ -11,7 +11,7 @@ from .tally import Tally, Votes
 
 
 class ReadTally(Tally):
-    """The tally of a read.  The Read enters what each reply says.
+    """The tally of a read.  After `on_reply`, it is told by `on_copy` what the reply says.
 
     copies     the encoded copy of each node that has replied, which is empty if it has none
     trusted    the owners among them that are not refilling, so that their "not found" is true
@@ -24,6 +24,26 @@ class ReadTally(Tally):
         self._quorum = quorum
         self.copies: dict[str, bytes] = {}
         self.trusted: set[str] = set()
+
+    # What the nodes hold
+
+    def on_copy(self, node: str, copy: bytes, is_refilling: bool) -> None:
+        """Note the copy with which `node` has replied."""
+        self.copies[node] = copy
+        if not is_refilling and node in self.preference.holders:
+            self.trusted.add(node)
+
+    def await_empty_fallbacks(self) -> list[str]:
+        """Return the nodes that have no vote for lack of a copy, and wait for them again.  Each is to be sent a hint."""
+        empty = [node for node, copy in self.copies.items() if not copy and node not in self.trusted]
+        self.waiting.update(empty)
+        return empty
+
+    def on_hint_stored(self, node: str, hint: bytes) -> None:
+        """Note that the empty fallback `node` now holds `hint`, which gives it a vote."""
+        self.copies[node] = hint
+
+    # What that means for the read
 
     def votes(self) -> Votes:
         """Return the votes so far.  While a working node may still reply, only the trusted owners have one."""

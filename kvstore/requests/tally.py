@@ -76,6 +76,10 @@ class Tally:
         self.waiting.discard(node)
         return self._give_up(node)
 
+    def on_failure_after_deadline(self, node: str) -> None:
+        """Note that `node` will not reply, when it is too late for a fallback."""
+        self.waiting.discard(node)
+
     def on_slow(self, node: str) -> str | None:
         """Note that `node` takes too long.  Return the fallback to ask in its place, if there is one."""
         return self._give_up(node)  # it stays in `waiting`, because a late reply is still a vote
