@@ -101,7 +101,7 @@ BUGS = [
 
     # The algorithms in Lua, which Redis runs
     Bug("key-expires-early", "A limit's key expires while its bucket still holds requests.",
-        LuaChange(ALGORITHMS / "leaking_bucket.lua", "keep_ms + TTL_SLACK_MS", "max(1, floor(keep_ms / 8))"),
+        LuaChange(ALGORITHMS / "leaking_bucket.lua", "ahead_ms + reset_ms + TTL_SLACK_MS", "max(1, floor(reset_ms / 8))"),
         verdict=TOO_MANY, needs=busy("leaking_bucket"), seed=1),
     Bug("window-never-ends", "A window never ends and its key never expires, so a caller is locked out forever.",
         LuaChange(ALGORITHMS / "fixed_window.lua", "if is_over or clock_went_far_back then",
@@ -111,17 +111,18 @@ BUGS = [
         LuaChange(ALGORITHMS / "fixed_window.lua", "if cost > remaining then", "if false then"),
         verdict=TOO_MANY, needs=busy("fixed_window"), seed=1),
     Bug("hit-counts-half", "The sliding window counter counts each hit of the current window as half a hit.",
-        LuaChange(ALGORITHMS / "sliding_window_counter.lua", "(capacity - current) * per",
-                  "(capacity - current / 2) * per"),
+        LuaChange(ALGORITHMS / "sliding_window_counter.lua", "(capacity - current) * period_ms",
+                  "(capacity - current / 2) * period_ms"),
         verdict=TOO_MANY, needs=busy("sliding_window_counter"), seed=2),
     Bug("log-counts-half", "The sliding window log counts only half of its entries.",
-        LuaChange(ALGORITHMS / "sliding_window_log.lua", "capacity - (length - old)", "capacity - length / 2"),
+        LuaChange(ALGORITHMS / "sliding_window_log.lua", "capacity - (length - expired)", "capacity - length / 2"),
         verdict=TOO_MANY, needs=busy("sliding_window_log"), seed=1),
     Bug("double-refill", "The token bucket is refilled twice as fast as its rate.",
-        LuaChange(ALGORITHMS / "token_bucket.lua", "stored + elapsed * rate", "stored + 2 * elapsed * rate"),
+        LuaChange(ALGORITHMS / "token_bucket.lua", "stored_credit + elapsed_ms * rate",
+                  "stored_credit + 2 * elapsed_ms * rate"),
         verdict=TOO_MANY, needs=busy("token_bucket"), seed=1),
     Bug("gcra-forgets-arrival-time", "GCRA ignores a theoretical arrival time that lies ahead.",
-        LuaChange(ALGORITHMS / "gcra.lua", "if beyond <= horizon and", "if beyond <= -per / 2 and"),
+        LuaChange(ALGORITHMS / "gcra.lua", "beyond_ms > ceil(burst_span / rate)", "beyond_ms > -period_ms / 2"),
         verdict=TOO_MANY, needs=GCRA, seed=1),
 
     # Several limiters on one store

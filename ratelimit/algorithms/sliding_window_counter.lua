@@ -1,45 +1,63 @@
--- The sliding window counter: two fixed windows, the older one fading away.  See sliding_window_counter.py.
+-- The sliding window counter in Redis: two fixed windows, the older one fading away.  See sliding_window_counter.py.
 --
---   stored    "began_ms:previous:current"
---   options   u: unaligned, the first hit opens the window; f: the fraction of a hit is rounded down
+-- The key holds the current window's start, the previous window's count and the current one's, as in "60000:5:3".
+-- Read fixed_window.lua first.
 
-algorithms.sliding_window_counter = function(key, now, mode, cost, rate, per, capacity, options)
-  local spare = find(options, 'f') and per - 1 or 0
-  local previous, current, elapsed = 0, 0, nil
-  local state = call('GET', key)
-  local old_reset = 0  -- before this hit
-  local held = 0  -- the clock went back by so much
-  if state then
-    local began, older, newer = match(state, '^(%d+):(%d+):(%d+)$')
-    elapsed = now - began
-    old_reset = 2 * per - elapsed
-    if elapsed < -per or elapsed >= 2 * per then
-      elapsed = nil
-    elseif elapsed >= per then
-      previous, elapsed = tonumber(newer), elapsed - per
-    else
-      previous, current = tonumber(older), tonumber(newer)
-      if elapsed < 0 then held, elapsed = -elapsed, 0 end
+algorithms.sliding_window_counter = function(key, now_ms, mode, cost, _rate, period_ms, capacity, options)
+  -- Rounding the estimate down is the same as tolerating an excess of just under one hit.
+  local tolerance = find(options, 'f') and period_ms - 1 or 0
+
+  -- Read the stored counts.  They matter for two periods, unless the clock went far back.
+  local start_ms = nil
+  local previous = 0
+  local current = 0
+  local stored_reset_ms = 0  -- until the stored counts have faded
+  local stored = call('GET', key)
+  if stored then
+    local start_text, previous_text, current_text = match(stored, '^(%d+):(%d+):(%d+)$')
+    local stored_start_ms = tonumber(start_text)
+    local age_ms = now_ms - stored_start_ms
+    stored_reset_ms = 2 * period_ms - age_ms
+    if -period_ms <= age_ms and age_ms < period_ms then
+      start_ms = stored_start_ms
+      previous = tonumber(previous_text)
+      current = tonumber(current_text)
+    elseif period_ms <= age_ms and age_ms < 2 * period_ms then  -- the next window has begun
+      start_ms = stored_start_ms + period_ms
+      previous = tonumber(current_text)
     end
   end
-  elapsed = elapsed or (find(options, 'u') and 0 or now % per)
+  if not start_ms then  -- open a window, either unaligned or on the clock
+    start_ms = find(options, 'u') and now_ms or now_ms - now_ms % period_ms
+  end
+  local elapsed_ms = now_ms - start_ms
+  if elapsed_ms < 0 then elapsed_ms = 0 end  -- a clock that went back a little is held at the window's start
 
-  -- what this window may still take, in units of 1/P of a hit
-  local room = (capacity - current) * per + spare - previous * (per - elapsed)
-  local left = room - cost * per
-  if left >= 0 then
-    -- A caller that only asks gets the numbers from before the hit.
-    if mode ~= 'hit' then return 1, floor(left / per) + cost, 0, max(0, old_reset), 0 end
-    local began = now + held - elapsed
-    local reset = 2 * per - elapsed
-    call('SET', key, format('%d:%d:%d', began, previous, current + cost), 'PX', held + reset + TTL_SLACK_MS)
-    return 1, floor(left / per), 0, reset, 0
+  -- `room` is what this window may still take.  One hit needs `period_ms` of it.
+  local weighted_previous = previous * (period_ms - elapsed_ms)
+  local room = (capacity - current) * period_ms + tolerance - weighted_previous
+  local remaining = floor(room / period_ms)
+  local until_this_ends_ms = period_ms - elapsed_ms
+  local until_next_ends_ms = 2 * period_ms - elapsed_ms
+
+  if cost <= remaining then
+    if mode ~= 'hit' then  -- the other modes only ask, and get the numbers from before the hit
+      return 1, remaining, 0, max(0, stored_reset_ms), 0
+    end
+    -- Count the hit.  It matters until the end of the next window.
+    local ttl_ms = start_ms + 2 * period_ms - now_ms + TTL_SLACK_MS
+    call('SET', key, format('%d:%d:%d', start_ms, previous, current + cost), 'PX', ttl_ms)
+    return 1, remaining - cost, 0, until_next_ends_ms, 0
   end
-  local free, wait = capacity - cost - current, nil
-  if free >= 0 then
-    wait = per - elapsed - floor((free * per + spare) / previous)
-  else
-    wait = 2 * per - elapsed - floor(((free + current) * per + spare) / current)
+
+  -- Deny the hit, and work out when it will fit.
+  local retry_after_ms
+  local free = capacity - cost - current
+  if free >= 0 then  -- in this window, once `previous` has faded enough
+    retry_after_ms = until_this_ends_ms - floor((free * period_ms + tolerance) / previous)
+  else               -- only in the next window, where `current` is the count that fades
+    retry_after_ms = until_next_ends_ms - floor(((capacity - cost) * period_ms + tolerance) / current)
   end
-  return 0, max(0, floor(room / per)), wait, (current > 0 and 2 * per or per) - elapsed, 0
+  local reset_ms = current > 0 and until_next_ends_ms or until_this_ends_ms
+  return 0, max(0, remaining), retry_after_ms, reset_ms, 0
 end

@@ -18,10 +18,10 @@
 
 
 -- Read the clock.  That of Redis is the default, because the servers' clocks may differ.
-local now = tonumber(ARGV[1])
-if not now then
+local now_ms = tonumber(ARGV[1])
+if not now_ms then
   local time = redis.call('TIME')  -- seconds and microseconds
-  now = time[1] * 1000 + math.floor(time[2] / 1000)
+  now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 end
 
 -- Read the limits, which have six words each.  Adding 0 turns a word into a number, and is faster than `tonumber`.
@@ -29,18 +29,18 @@ local limits = {}
 for first = 2, #ARGV, 6 do
   limits[#limits + 1] = {
     algorithm = algorithms[ARGV[first]],
-    cost = ARGV[first + 1] + 0,      -- this request counts as so many hits
-    rate = ARGV[first + 2] + 0,      -- so many hits are allowed
-    per = ARGV[first + 3] + 0,       -- in so many milliseconds
-    capacity = ARGV[first + 4] + 0,  -- the largest burst
-    options = ARGV[first + 5],       -- letters that choose a variant of the algorithm
+    cost = ARGV[first + 1] + 0,       -- this request counts as so many hits
+    rate = ARGV[first + 2] + 0,       -- so many hits are allowed
+    period_ms = ARGV[first + 3] + 0,  -- in so many milliseconds
+    capacity = ARGV[first + 4] + 0,   -- the largest burst
+    options = ARGV[first + 5],        -- letters that choose a variant of the algorithm
   }
 end
 
 -- Return the decision for key number `i`.  The algorithm reads the key, decides, and writes it back if `mode` says so.
 local function decide(i, mode)
   local limit = limits[i] or limits[1]  -- if all keys have the same limit, it is sent only once
-  return limit.algorithm(KEYS[i], now, mode, limit.cost, limit.rate, limit.per, limit.capacity, limit.options)
+  return limit.algorithm(KEYS[i], now_ms, mode, limit.cost, limit.rate, limit.period_ms, limit.capacity, limit.options)
 end
 
 

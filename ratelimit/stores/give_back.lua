@@ -8,10 +8,10 @@
 
 local call, floor, min, max = redis.call, math.floor, math.min, math.max
 local key, algorithm = KEYS[1], ARGV[1]
-local cost, rate, per, capacity = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4]), tonumber(ARGV[5])
+local cost, rate, period_ms, capacity = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4]), tonumber(ARGV[5])
 
-local lives = call('PTTL', key)
-if lives <= 0 then return 0 end
+local ttl_ms = call('PTTL', key)
+if ttl_ms <= 0 then return 0 end
 if algorithm == 'sliding_window_log' then
   call('LTRIM', key, 0, -cost - 1)
   return 1
@@ -19,18 +19,18 @@ end
 
 local first, second, third = string.match(call('GET', key), '^(%d+):(%d+):?(%d*)$')
 if algorithm == 'gcra' then
-  local ms = floor(cost * per / rate)
-  local rest = second - (cost * per - ms * rate)
-  if rest < 0 then ms, rest = ms + 1, rest + rate end
-  first, second = max(0, first - ms), rest
+  local ms = floor(cost * period_ms / rate)
+  local remainder = second - (cost * period_ms - ms * rate)
+  if remainder < 0 then ms, remainder = ms + 1, remainder + rate end
+  first, second = max(0, first - ms), remainder
 elseif algorithm == 'token_bucket' then
-  second = min(capacity * per, second + cost * per)
+  second = min(capacity * period_ms, second + cost * period_ms)
 elseif algorithm == 'leaking_bucket' then
-  second = max(0, second - cost * per)
+  second = max(0, second - cost * period_ms)
 elseif algorithm == 'fixed_window' then
   second = max(0, second - cost)
 else
   third = max(0, third - cost)
 end
-call('SET', key, string.format(third ~= '' and '%d:%d:%d' or '%d:%d', first, second, third), 'PX', lives)
+call('SET', key, string.format(third ~= '' and '%d:%d:%d' or '%d:%d', first, second, third), 'PX', ttl_ms)
 return 1
