@@ -276,7 +276,9 @@ async def chaos(cluster: Cluster) -> str:
         reply = await request.send()
         # A backend that is killed may have accepted the connection, although it has not read the request.
         has_met_fault = len(cluster.events) > events_before or frozen.node in request.nodes
-        if method == "POST" and has_met_fault and reply.value.status in (502, 504):
+        is_failed_post = method == "POST" and has_met_fault and reply.value.status in (502, 504)
+        is_timed_out_put = method == "PUT" and frozen.node in request.nodes and reply.value.status == 504
+        if is_failed_post or is_timed_out_put:
             request.expect_safe_attempts(reply)
             counts["failed"] += 1
         else:
@@ -295,7 +297,7 @@ async def chaos(cluster: Cluster) -> str:
             backend.kill()
             await load.progress(40)
             backend.restart()
-        cluster.rule = "While a backend is frozen, only a POST that has reached it fails."
+        cluster.rule = "While a backend is frozen, only a POST or PUT that has reached it fails."
         frozen.become("frozen", "froze {}")
         await asyncio.sleep(TIMEOUT_S + 0.5)
         frozen.restart()

@@ -11,8 +11,8 @@ The idea.  Clients know one address.  For each connection, the balancer picks on
 The layers are those of the OSI model.  At layer 4, the transport, the balancer copies the bytes of a TCP connection.
 At layer 7, the application, it reads the HTTP request.  So it can resend one that is *idempotent*: harmless to repeat.
 
-Guarantee.  At layer 7, an idempotent request such as GET survives dead and frozen backends, as long as one backend works
-and is in rotation.  Any other request, such as POST, reaches at most one backend.
+Guarantee.  At layer 7, a GET survives dead and frozen backends, as long as one backend works and is in rotation.  A PUT or
+a DELETE survives dead ones.  A request that is not idempotent, such as POST, reaches at most one backend.
 
 A POST fails if its backend dies or freezes after accepting the connection.  At layer 4, any request then fails or hangs.
 A response without a Content-Length may be truncated unnoticed.  A frozen backend may still run its request later.  A request
@@ -57,6 +57,7 @@ MAX_BODY_BYTES = 16 * 1024 * 1024
 READ_BYTES = 64 * 1024
 
 IDEMPOTENT = {"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELETE"}  # twice has the same effect as once: RFC 9110, 9.2.2
+IDEMPOTENT_WRITES = {"PUT", "DELETE"}
 FAILURES = (OSError, EOFError, ValueError, asyncio.LimitOverrunError)  # TimeoutError is an OSError
 
 # ---- 1. What the balancer knows of a backend
@@ -348,6 +349,9 @@ async def forward(pool: Pool, request: Message, client_ip: str) -> Message:
             response = plain_response(status, f"backend {backend.port} gave no response")
         if may_have_arrived and request.method not in IDEMPOTENT:
             say("no retry: the backend may have done the work before it failed")
+            break
+        if may_have_arrived and status == HTTPStatus.GATEWAY_TIMEOUT and request.method in IDEMPOTENT_WRITES:
+            say("no retry: the backend may still do the work, and undo a later write")
             break
     return response
 

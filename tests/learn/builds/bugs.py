@@ -48,7 +48,7 @@ BUGS = [
         {'hashlib.sha256(f"{client_ip} {each.port}".encode()).digest()': 'hash(f"{client_ip} {each.port}")'}),
     Bug("lb", 6, "one probe decides", "stays in rotation", {"CHECKS_TO_CHANGE = 2": "CHECKS_TO_CHANGE = 1"}),
     Bug("lb", 7, "a POST is retried", "not sent again", {"may_have_arrived = True": "pass"}),
-    Bug("lb", 7, "a refused POST is not retried", "next backend", {"if may_have_arrived and ": "if "}),
+    Bug("lb", 7, "a refused POST is not retried", "next backend", {"may_have_arrived and request": "request"}),
     Bug("lb", 7, "a retry ignores the health checks", "out of rotation",
         {"if each.in_rotation]": "if each.in_rotation or untried != self.backends]"}),
     Bug("lb", 7, "a retry has no body", "Each attempt has",

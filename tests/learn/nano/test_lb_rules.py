@@ -71,6 +71,21 @@ async def test_a_post_is_retried_only_if_it_cannot_have_arrived(nano, folder):
 
 
 @rule(
+    late_write=("request.method in IDEMPOTENT_WRITES", "False"),
+    retry_of_get=(" and request.method in IDEMPOTENT_WRITES", ""),
+    retry_after_hang_up=(" and status == HTTPStatus.GATEWAY_TIMEOUT", ""),
+)
+async def test_a_put_or_delete_is_retried_after_a_hang_up_but_not_after_a_timeout(nano, folder):
+    await pool_of(nano, {2: TRUNCATED, 3: OK}, [])
+    silent = []
+    await asyncio.start_server(lambda reader, writer: silent.append(writer), nano.HOST, 1)
+    for first_port, statuses in (1, [200, 504, 504]), (2, [200, 200, 200]):
+        for method, status in zip(["GET", "PUT", "DELETE"], statuses, strict=True):
+            pool = nano.Pool([nano.Backend(first_port, 1), nano.Backend(3, 1)], nano.round_robin)
+            assert await status_of(nano, pool, method) == status
+
+
+@rule(
     breaker=(" and self.breaker.allows_request()", ""),
     cool_down=("not self.is_closed and not self.is_half_open", "False"),
     single_trial=("self.breaker.begin_request()", "pass"),
