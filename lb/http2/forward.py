@@ -120,8 +120,7 @@ class Http2Forward(Forward):
             self.release()
             self.choose_backend(now)
 
-    def has_attempts_left(self, now: float) -> bool:
-        """Return whether another attempt is allowed and possible.  Refused attempts do not count."""
+    def attempt_count(self) -> int:
+        """Return how many attempts count against `retry.attempts`.  Refused ones do not."""
         counted = [backend for backend in self.tried if backend not in self._left_after_refusal]
-        allowed = len(counted) < self.settings.retry.attempts and now < self.deadline
-        return allowed and bool(self.pool.tier(self.tried, now))
+        return len(counted)
