@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from bench.scaling.http_client import Client, connect_many
 from bench.scaling.meter import CONSTANT, Dimension, Meter
 from mini_infra.testing.servers import RateLimiter
-from ratelimit.service.questions import BATCH_MOST
+from ratelimit.service.questions import BATCH_MAX
 
 
 def rule(name: str = "all", more: str = "") -> str:
@@ -27,8 +27,8 @@ def measured(server: RateLimiter, meter: Meter) -> Iterator[None]:
 def check(server: RateLimiter, checks: Sequence[object]) -> None:
     """Send checks in batches that are as large as allowed.  All of them must pass."""
     with Client(server.port) as client:
-        for first in range(0, len(checks), BATCH_MOST):
-            batch = checks[first : first + BATCH_MOST]
+        for first in range(0, len(checks), BATCH_MAX):
+            batch = checks[first : first + BATCH_MAX]
             response = client.call("POST", "/check/batch", json.dumps(batch).encode())
             assert response.replace(b" ", b"").count(b'"allowed":true') >= len(batch), response[:200]
 

@@ -52,7 +52,7 @@ BUGS = [
         Change(Replica._sync_with_master, "max(history.database, 0)", "0"),
         verdict="different data", needs=under("minority", "reset"), seed=1),
     Bug("old-log-kept", "After a full resync, a replica goes on with its old append-only file.",
-        Change(FullResync.replace_data, "self.files.start_over_from(self._path)", "pass"),
+        Change(FullResync.replace_data, "self.files.reset_to(self._path)", "pass"),
         verdict="follows the wrong one", needs=under("split", "blackout"), seed=1),
     Bug("wait-counts-sent", "WAIT counts the replicas to which a write was sent, instead of those that have acknowledged it.",
         Change(Master.flush, "replica.sent_offset = offset", "replica.sent_offset = replica.acked_offset = offset"),

@@ -68,7 +68,7 @@ class Freshness:
         return window > 0 and age < self.lifetime + window
 
     def _allowed_staleness(self, staleness: float) -> float:
-        """Return the `staleness` that a client accepts, or 0 if this response must not be served stale at a client's wish."""
+        """Return the `staleness` that a client accepts, or 0 if no client may ask to get this response stale."""
         # A response that the backend has never declared fresh may be one user's own, so no client gets it unvalidated.
         was_declared_fresh = self.has_explicit_lifetime and self.lifetime > 0
         if self.must_revalidate or not was_declared_fresh:

@@ -41,7 +41,7 @@ from ..responses.headers import Draft, Legacy, When
 from ..stores.failing import OnFailure
 from .toml_reading import Reader, anything, choice, meant, number, one_or_more, text, truth
 
-COST_MOST = 1_000_000
+COST_MAX = 1_000_000
 NAME = re.compile(r"[A-Za-z0-9_.*-]{1,64}")
 HEADER = re.compile(r"header:(?!NAME$)[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 WHO = ("ip", "user", "api_key", "method", "path", "header:NAME")
@@ -123,7 +123,7 @@ ROUTE: dict[str, Reader] = {
     "path": one_or_more(path),
     "method": one_or_more(method),
     "limit": anything,
-    "cost": number(1, COST_MOST),
+    "cost": number(1, COST_MAX),
     "exempt": truth,
     **HOW_MUCH,
 }

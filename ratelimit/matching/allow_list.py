@@ -6,7 +6,7 @@ from .callers import Request
 from .client_address import Network, pack
 from .paths import Where, readings
 
-ADDRESSES_MOST = 8192
+ADDRESSES_MAX = 8192
 """For how many addresses the result is cached.  A full cache is cleared."""
 
 
@@ -52,7 +52,7 @@ class AllowList:
 
     def _has(self, address: str) -> bool:
         """Return whether `address` is in one of the networks, and cache the result."""
-        if len(self._addresses) >= ADDRESSES_MOST:
+        if len(self._addresses) >= ADDRESSES_MAX:
             self._addresses.clear()
         packed = pack(address)
         is_listed = packed is not None and any(packed in network for network in self.networks)

@@ -5,7 +5,7 @@ client could escape the limit by leaving out a header.  A check to the service m
 does not count the request, because such requests do not come from one caller.
 
 Callers choose these texts and stores keep them.  So an API key is always hashed, and so is any other header field that
-holds a credential, and a text longer than VALUE_MOST.
+holds a credential, and a text longer than VALUE_MAX.
 
 client_address.py finds the address.  Next: allow_list.py, rules.py.
 """
@@ -19,7 +19,7 @@ from .client_address import Prefixes
 from .credentials import is_credential
 from .paths import loose_reading
 
-VALUE_MOST = 80
+VALUE_MAX = 80
 """The most characters of a caller's own text in a key.  A longer text is hashed."""
 
 Absent = Literal["ip", "skip", "together"]
@@ -49,7 +49,7 @@ class Request(NamedTuple):
 
 def short(value: str) -> str:
     """Return a caller's text as part of a key.  Hash it if it is long or looks like a hash; else escape `&` and `%`."""
-    if len(value) > VALUE_MOST or value.startswith("~"):
+    if len(value) > VALUE_MAX or value.startswith("~"):
         return "~" + hashed(value)
     if "&" in value or "%" in value:
         return value.replace("%", "%25").replace("&", "%26")

@@ -22,13 +22,13 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import takewhile
 from typing import Literal
 
-FORWARDED_MOST = 64
+FORWARDED_MAX = 64
 """The most elements of a chain that are read.  No honest request passes more proxies."""
 
-CACHE_MOST = 16_384
+CACHE_MAX = 16_384
 """How many addresses are cached.  A full cache is cleared, which is cheaper than tracking the oldest entry."""
 
-CHAIN_KNOWN_MOST = 256
+CHAIN_KNOWN_MAX = 256
 """Longer chains are walked each time, and not remembered."""
 
 ForwardedBy = Literal["none", "x-forwarded-for", "forwarded"]
@@ -123,7 +123,7 @@ class Prefixes:
         """Return the network of `address`.  Other text, such as the path of a Unix socket, is returned unchanged."""
         network = self._known.get(address)
         if network is None:
-            if len(self._known) >= CACHE_MOST:
+            if len(self._known) >= CACHE_MAX:
                 self._known.clear()
             network = self._prefix_of(address)
             self._known[address] = network
@@ -171,8 +171,8 @@ class Proxies:
         if client is None:
             is_trusted = believe_peer or not peer or self._trusts(peer)
             client = self._walk(peer, chain) if is_trusted else peer
-            if len(chain) <= CHAIN_KNOWN_MOST:
-                if len(self._known) >= CACHE_MOST:
+            if len(chain) <= CHAIN_KNOWN_MAX:
+                if len(self._known) >= CACHE_MAX:
                     self._known.clear()
                 self._known[cache_key] = client
         return client
@@ -199,8 +199,8 @@ class Proxies:
 
 
 def x_forwarded_for(value: str) -> list[str]:
-    """Return up to FORWARDED_MOST elements, the nearest hop first.  Empty ones are skipped (RFC 9110 §5.6.1)."""
-    elements = reversed(value.rsplit(",", FORWARDED_MOST)[-FORWARDED_MOST:])
+    """Return up to FORWARDED_MAX elements, the nearest hop first.  Empty ones are skipped (RFC 9110 §5.6.1)."""
+    elements = reversed(value.rsplit(",", FORWARDED_MAX)[-FORWARDED_MAX:])
     return [element for each in elements if (element := each.strip())]
 
 
@@ -219,7 +219,7 @@ def forwarded_for(value: str) -> Sequence[str]:
     """
     elements = ELEMENT.findall(value) if _is_whole(value) else value.split(",")
     found = []
-    for element in takewhile(_is_whole, reversed(elements[-FORWARDED_MOST:])):
+    for element in takewhile(_is_whole, reversed(elements[-FORWARDED_MAX:])):
         if not element.strip():
             continue
         match = FOR.search(element)

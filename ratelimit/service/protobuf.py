@@ -21,7 +21,7 @@ VARINT = 0
 EIGHT_BYTES = 1
 LENGTH = 2
 FOUR_BYTES = 5
-DEPTH_MOST = 16
+DEPTH_MAX = 16
 
 _WIRE_TYPE_BITS = 3
 _WIRE_TYPE_MASK = 0b111
@@ -55,7 +55,7 @@ class Message(Kind):
 
     def decode(self, data: bytes, depth: int = 0) -> dict[str, Any]:
         """Decode a message into a dict with every field of the table, present or not.  Raises DecodeError."""
-        if depth > DEPTH_MOST:
+        if depth > DEPTH_MAX:
             raise DecodeError("messages are nested too deeply")
         fields: dict[int, tuple[str, Kind | list[Kind]]] = self.__dict__["fields"]
         found: dict[str, Any] = {name: [] if isinstance(kind, list) else kind.zero for name, kind in fields.values()}

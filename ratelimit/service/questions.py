@@ -18,10 +18,10 @@ from ..matching.paths import if_ambiguous, path_of
 from ..matching.policies import Rule
 from ..matching.rules import Query, RuleSet, key_of, within_capacity
 
-COST_MOST = 1_000_000
-KEY_MOST = 1000
+COST_MAX = 1_000_000
+KEY_MAX = 1000
 """The most characters of a key in a check.  No rule builds a longer key."""
-BATCH_MOST = 1000
+BATCH_MAX = 1000
 """Checks in one batch: more would keep the others waiting."""
 
 
@@ -50,14 +50,14 @@ def _address(name: str, value: Any) -> str:
 
 
 def named_key(name: str, value: Any) -> str:
-    if len(_text(name, value)) > KEY_MOST:
-        raise BadQuestion(f"{name}: more than {KEY_MOST} characters")
+    if len(_text(name, value)) > KEY_MAX:
+        raise BadQuestion(f"{name}: more than {KEY_MAX} characters")
     return str(value)
 
 
 def _cost(name: str, value: Any) -> int:
-    if not isinstance(value, int) or isinstance(value, bool) or not 1 <= value <= COST_MOST:
-        raise BadQuestion(f"{name}: expected a whole number from 1 to {COST_MOST}")
+    if not isinstance(value, int) or isinstance(value, bool) or not 1 <= value <= COST_MAX:
+        raise BadQuestion(f"{name}: expected a whole number from 1 to {COST_MAX}")
     return value
 
 
@@ -87,8 +87,8 @@ def batch_of(value: Any) -> list[Any]:
         value = value["checks"]
     if not isinstance(value, list):
         raise BadQuestion('expected an array of questions, or {"checks": [...]}')
-    if len(value) > BATCH_MOST:
-        raise BadQuestion(f"{len(value)} questions are too many: {BATCH_MOST} at most")
+    if len(value) > BATCH_MAX:
+        raise BadQuestion(f"{len(value)} questions are too many: {BATCH_MAX} at most")
     return value
 
 
@@ -177,7 +177,7 @@ def who_of(rule: Rule, key: str) -> str:
 def request_of(
     rules: RuleSet, method: str, path: str, peer: str, headers: Mapping[str, str], user: str | None, target: str = ""
 ) -> Request:
-    """Return the Request that a check describes.  `peer` is the address from which the asker received it."""
+    """Return the Request that a check describes.  `peer` is the address from which the checking server received it."""
     client = rules.proxies.client(peer, headers.get(rules.proxies.field, ""))
     return Request(method.upper(), path, client, headers, user, target=target)
 
@@ -189,7 +189,7 @@ TARGET_FIELDS = ("x-original-uri", "x-original-url", "x-forwarded-uri")
 def forwarded_request(rules: RuleSet, peer: str, headers: Mapping[str, str]) -> Request:
     """Return the request that a proxy asks about, from nginx's X-Original-* or Traefik's and Caddy's X-Forwarded-*.
 
-    The asker is a proxy (nginx's auth_request), so its own entry in X-Forwarded-For is trusted.  Earlier entries are
+    The check comes from a proxy (nginx's auth_request), so its own entry in X-Forwarded-For is trusted.  Earlier entries are
     checked as usual.  Raises BadQuestion if the fields contradict each other.
     """
     method = _consistent_header(headers, METHOD_FIELDS, str.upper) or "GET"

@@ -42,7 +42,7 @@ from typing import Any
 from ..decision import Ask, Decision
 from ..limit import Limit
 from .outage import Cause
-from .redis_cluster import REDIRECTIONS_MOST, Nodes, SlotsDiffer
+from .redis_cluster import REDIRECTIONS_MAX, Nodes, SlotsDiffer
 from .redis_connection import ReplyError
 from .redis_link import RedisLink, StoreUnavailable
 from .redis_script import (
@@ -393,7 +393,7 @@ class Evaluation:
                 self._by_digest = False
                 self._link.here().send_for(self, self._command.packed(whole=True))
                 return
-            if text.startswith(("MOVED ", "ASK ")) and self._redirections < REDIRECTIONS_MOST:
+            if text.startswith(("MOVED ", "ASK ")) and self._redirections < REDIRECTIONS_MAX:
                 self._follow(text)
                 return
             error = self._store.refused(error, self._link)

@@ -331,7 +331,7 @@ async def test_shutdown_nosave_does_not_drop_a_full_resync(has_time_to_save):
     _, of_master = await server_with_a_backup()
     replica = await start(new_disk())
     replica.disk.restore({"received": of_master["dump.rdb"]})
-    replica.persistence.start_over_from("received")
+    replica.persistence.reset_to("received")
     replica.engine.databases[0].store(b"k", b"backed up")
     if has_time_to_save:
         await replica.later(100)

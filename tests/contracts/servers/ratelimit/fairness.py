@@ -7,7 +7,7 @@ from contextlib import closing
 from ratelimit.config.reload import RulesFile
 from ratelimit.server import Server
 from ratelimit.service.options import OPTIONS
-from ratelimit.service.questions import BATCH_MOST
+from ratelimit.service.questions import BATCH_MAX
 from ratelimit.stores.memory import MemoryStore
 from serving.background import Background
 from tests.contracts.cases import Job
@@ -67,7 +67,7 @@ async def pipeline(subject):
 
 
 async def send_batches(subject):
-    await subject.send(*[batch(range(BATCH_MOST))] * 2)
+    await subject.send(*[batch(range(BATCH_MAX))] * 2)
 
 
 async def send_tiny_chunks(subject):
