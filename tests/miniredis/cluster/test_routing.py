@@ -1,6 +1,7 @@
 """Which node runs a request.  test_with_real_redis.py compares the plain cases with redis-server."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
@@ -177,6 +178,14 @@ async def test_a_replica_answers_reads_only_after_readonly(cluster):
     moved = f"MOVED 5061 {a.ip}:6379"
     assert (await replica("GET bar"), await replica("READONLY", "GET bar")) == (moved, b"1")
     assert (await replica("READONLY", "DEL bar"), await replica("READONLY", "RESET", "GET bar")) == (moved, moved)
+
+
+@simulated
+async def test_without_fast_paths_the_calls_of_a_script_are_routed_by_the_plain_rule(cluster):
+    (a,) = await formed(cluster, 1, 0, "fast-paths no")
+    with patch("miniredis.cluster.routing.refusal", return_value=None) as refusal:
+        assert await a(("EVAL", "return redis.call('set', 'bar', 1)", 0)) == b"OK"
+    assert [call.args[1].keys for call in refusal.call_args_list if call.args[1].keys] == [[b"bar"]]
 
 
 @simulated
