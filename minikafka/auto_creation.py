@@ -12,8 +12,6 @@ settings say (num.partitions, default.replication.factor).  The controller may h
 Source: Kafka `AutoTopicCreationManager`.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

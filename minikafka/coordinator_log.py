@@ -11,8 +11,6 @@ A coordinator (groups/coordinator.py, transactions/coordinator.py) knows neither
 Source: Kafka `CoordinatorRuntime`, `CoordinatorLoaderImpl`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator

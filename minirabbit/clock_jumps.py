@@ -9,8 +9,6 @@ A dead letter gets its next time to live when it arrives.  So the broker says wh
 clock goes there first.  In a cluster, all nodes read the same clock, and each step waits for all of them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -9,8 +9,6 @@ so a restarted broker warns again at the next loss.  A letter that is held for a
 warning (queues/held_letters.py).
 """
 
-from __future__ import annotations
-
 import logging
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@
 no user and no connection.  It is all that a virtual host sees of the broker.
 """
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 from collections import deque
 from collections.abc import Mapping

@@ -14,8 +14,6 @@ A large database keeps its dicts in shards (keyspace/shards.py).  So most method
 the first byte of its hash.  A small database is its own only shard.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, MutableMapping, Sequence
 from typing import TYPE_CHECKING, Any
 

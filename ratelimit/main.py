@@ -1,7 +1,5 @@
 """The program: argv in, an exit code out.  Only this module chooses the real clock, random generator and files."""
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -16,8 +16,6 @@ Java calls, RabbitMQ an Erlang schema translated at build time.  Like them, this
 (`get`), to change it (`set`), to save it (`rewrite`), and to list the options (`help_text`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

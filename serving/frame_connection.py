@@ -13,8 +13,6 @@ another.  So only the next header is read after it, and the next body can go str
 Servers with small requests use `Connection`.  For them `BufferedProtocol` saves nothing, and it is harder to follow.
 """
 
-from __future__ import annotations
-
 import asyncio
 from sys import getrefcount
 from typing import TYPE_CHECKING

@@ -10,8 +10,6 @@ A server adds kinds of its own (Redis's `save`, its client-output-buffer-limit) 
 Source: Redis 7.2 `config.c` (numericParseString, the standard config types) and `util.c` (memtoull).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any

@@ -21,8 +21,6 @@ Source: Kafka's documentation, "Replication" and "Message Delivery Semantics".  
 brokers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import AbstractContextManager, closing, suppress

@@ -10,8 +10,6 @@ has had, so two catalogs show which node knows a later folder.
 The copy makes all these decisions.  The original only refuses to talk to it, and so is never disturbed.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

@@ -9,8 +9,6 @@ Only the asking end knows whether a request is on its way.  So a node that shuts
 The asking end sends no new request, and closes the connection after the last reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 from typing import TYPE_CHECKING, Any

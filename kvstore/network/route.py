@@ -8,8 +8,6 @@ This is the paper's "purely local notion of failure detection" (Dynamo §4.8.3).
 gossip does.  A request that was never sent fails with Unavailable; one that was sent fails with NoAnswer.
 """
 
-from __future__ import annotations
-
 import errno
 from typing import TYPE_CHECKING, Any, NamedTuple
 

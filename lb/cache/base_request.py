@@ -4,8 +4,6 @@ step.py has the subclass, which decides where the response comes from.
 Each response says in Cache-Status what the cache has done (RFC 9211): `hit`, or `fwd=` with the reason for a miss.
 """
 
-from __future__ import annotations
-
 from math import floor
 from typing import TYPE_CHECKING
 

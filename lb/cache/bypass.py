@@ -5,8 +5,6 @@ All other requests go to step.py.
 Source: RFC 9111 §4.4 (invalidating stored responses).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin

@@ -5,8 +5,6 @@ A reload keeps a store if the settings of its listener, apart from the routes, a
 new number, which is part of every cache key (variants.py).  So it never finds what was fetched under its old settings.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator

@@ -5,8 +5,6 @@ A request waits only if the response is likely to suit it.  If it does not after
 Source: RFC 9111 §4 (collapsing requests).
 """
 
-from __future__ import annotations
-
 import asyncio
 from itertools import islice
 from typing import TYPE_CHECKING

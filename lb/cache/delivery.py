@@ -3,8 +3,6 @@
 Each client has its own position in the one copy of the body.  So a slow client holds up neither the fetch nor the others.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

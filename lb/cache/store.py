@@ -4,8 +4,6 @@ A body uses memory from the first byte that is fetched until the last byte is se
 its eviction.  So a body counts its users, and its bytes are given back only when the last one lets go.
 """
 
-from __future__ import annotations
-
 import re
 from collections import OrderedDict
 from collections.abc import Hashable

@@ -5,8 +5,6 @@ notes a plain hit in the entry.  Until the age changes, a request that agrees wi
 gets the same head.  One regular expression finds those fields.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from serving.clock import uptime_s

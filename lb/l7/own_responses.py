@@ -3,8 +3,6 @@
 An error names no backend, and repeats nothing that the client has sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from email.utils import formatdate
 from functools import lru_cache

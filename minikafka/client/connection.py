@@ -9,8 +9,6 @@ answers in order.
 Source: KIP-35, KIP-511.  This builds on network/peer_link.py, which our nodes use among themselves with fixed versions.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any

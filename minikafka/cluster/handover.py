@@ -8,8 +8,6 @@ Each wait is bounded, and the log names the peer that it gives up on.  Records w
 offsets and transactions: they are acknowledged only when they are committed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

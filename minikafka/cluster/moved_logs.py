@@ -11,8 +11,6 @@ It is deleted too if the leader's log starts above it: retention or DeleteRecord
 In any other case the log is kept, also if this broker stops before the answer.  Apache Kafka keeps every such log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, NamedTuple

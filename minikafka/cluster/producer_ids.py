@@ -6,8 +6,6 @@ before it runs out.  Ids that are lost in a crash are never used.
 Source: KIP-730; Kafka `RPCProducerIdManager`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minikafka.network.controller_channel import ControllerUnavailable

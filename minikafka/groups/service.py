@@ -5,8 +5,6 @@ groups/coordinator.py decides, and coordinator_log.py connects it to its partiti
 Source: Kafka `GroupCoordinatorService`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

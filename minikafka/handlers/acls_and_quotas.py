@@ -9,8 +9,6 @@ without an authorizer and without quotas gives the same responses.
 Source: Kafka `AclApis`, `KafkaApis`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

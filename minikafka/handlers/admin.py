@@ -6,8 +6,6 @@ change.  So a client that has created a topic finds it with its next request to 
 Source: KIP-590; Kafka `ForwardingManager`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

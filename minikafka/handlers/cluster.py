@@ -7,8 +7,6 @@ they are listed.
 Source: KIP-35, KIP-511, KIP-584, KIP-700, KIP-896, KIP-919, KIP-1073.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING

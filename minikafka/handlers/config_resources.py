@@ -5,8 +5,6 @@ Loggers and clients' metrics have no settings here, so none are listed.
 Source: KIP-1142; Kafka `KafkaApis.handleListConfigResources`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -10,8 +10,6 @@ values that its sources give it, in order of precedence: see settings/effective.
 Source: Kafka `ConfigHelper.describeConfigs`, `ConfigAdminManager`; KIP-226, KIP-569.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any
 

@@ -10,8 +10,6 @@ Each function here turns a request of any version into the newest form, hands it
 Source: Kafka `KafkaApis` (`handleFindCoordinatorRequest`, `handleJoinGroupRequest` ...), `GroupCoordinatorService`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ If a consumer's position is beyond that offset, it has read records that were tr
 Source: KIP-101, KIP-320; Kafka `Partition.lastOffsetForLeaderEpoch`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -12,8 +12,6 @@ lower than what a consumer has read already (KIP-207).  A search by time is answ
 Source: Kafka `ReplicaManager.fetchOffset`, `Partition.fetchOffsetForTimestamp`; KIP-79, KIP-207, KIP-734.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress

@@ -9,8 +9,6 @@ is its free space, except that a full disk has 0.
 Source: KIP-113, KIP-827; Kafka `ReplicaManager.describeLogDirs`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import groupby
 from operator import itemgetter

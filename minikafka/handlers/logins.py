@@ -3,8 +3,6 @@
 Authentication itself is over before any handler sees the connection: see security/login.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

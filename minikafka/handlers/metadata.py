@@ -8,8 +8,6 @@ client gets NOT_LEADER_OR_FOLLOWER from that broker, and asks again.
 Source: Kafka `KafkaApis.handleTopicMetadataRequest`, `KRaftMetadataCache`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -6,8 +6,6 @@ time, in the newer form.  Older requests and responses are converted here.
 Source: Kafka `KafkaApis` (`handleOffsetCommitRequest`, `handleOffsetFetchRequest`, `handleOffsetDeleteRequest`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

@@ -6,8 +6,6 @@ from its coordinator (transactions.py).
 Source: KIP-98.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 Source: KIP-664; Kafka `ReplicaManager.activeProducerState`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

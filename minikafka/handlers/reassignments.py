@@ -3,8 +3,6 @@
 A cluster that 0.2.0 or older has created lacks minikafka.version until it is finalized.  The broker then answers by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

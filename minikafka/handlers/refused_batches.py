@@ -9,8 +9,6 @@ If there are several reasons to refuse the records of a partition, the client is
 Source: Kafka `KafkaApis.handleProduceRequest`, `ReplicaManager.appendRecords`.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING
 

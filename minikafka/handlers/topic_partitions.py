@@ -10,8 +10,6 @@ Unlike Metadata, it also lists the replicas that may lead a partition although t
 Source: Kafka `DescribeTopicPartitionsRequestHandler`, `KRaftMetadataCache.describeTopicResponse`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 Source: KIP-664, KIP-994, KIP-1152; Kafka `TransactionStateManager.listTransactionStates`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import suppress

@@ -5,8 +5,6 @@ transactions/verification.py asks the coordinator, and explains why that is need
 Source: KIP-890; Kafka `ReplicaManager.handleProduceAppend`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING

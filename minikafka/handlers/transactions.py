@@ -12,8 +12,6 @@ A handler checks its request and passes it on, with a callback that runs when th
 Source: KIP-98, KIP-447, KIP-588, KIP-890; Kafka `KafkaApis`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

@@ -8,8 +8,6 @@ Each file is one line of JSON and its CRC-32.  A start compares sizes, end offse
 Apache Kafka has no such files.  It starts with whatever it finds, and may then lead with a short log.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Mapping

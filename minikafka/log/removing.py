@@ -10,8 +10,6 @@ file.delete.delay.ms has passed.  Until then they are *doomed*.
 Source: Kafka `LogManager.asyncDelete`, `LogManager.cleanupLogs`.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator
 from posixpath import join

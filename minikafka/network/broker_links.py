@@ -6,8 +6,6 @@ markers, therefore need a `BrokerLinks` each.
 Source: Kafka `InterBrokerSendThread`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from minikafka.network.peer_link import Answered, PeerLink, connect

@@ -3,8 +3,6 @@
 A client beyond the limit can connect, but its requests wait until another client has closed its connection.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

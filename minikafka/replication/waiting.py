@@ -11,8 +11,6 @@ Cancelled entries stay in the heap until they are due, or until they make up mor
 Source: Kafka `DelayedOperationPurgatory`, `DelayedProduce`, `DelayedFetch`.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any

@@ -12,8 +12,6 @@ the certificates that are trusted to sign those of peers.
 keystore.jks is PKCS12, and Java accepts it all the same.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import shlex

@@ -14,8 +14,6 @@ The controller, which records the change, knows only the table (`BrokerOptions`)
 Source: KIP-226; Kafka `DynamicBrokerConfig`, `DynamicThreadPool`, `LogCleaner.validateReconfiguration`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING

@@ -8,8 +8,6 @@ marker twice; the second one finds no open transaction and ends nothing.
 Source: KIP-98; Kafka `TransactionMarkerChannelManager`, `KafkaApis.handleWriteTxnMarkersRequest`.  Next: verification.py.
 """
 
-from __future__ import annotations
-
 import logging
 from functools import partial
 from typing import TYPE_CHECKING

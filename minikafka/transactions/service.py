@@ -5,8 +5,6 @@ This file connects them to the broker: to their logs, to its producer ids, and t
 Next: handlers/transactions.py turns requests into the calls here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -16,8 +16,6 @@ marker of this producer sets to `broken`.  The leader then asks again.
 Source: KIP-890; Kafka `AddPartitionsToTxnManager`, `VerificationGuard`.  Next: service.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

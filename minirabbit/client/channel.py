@@ -7,8 +7,6 @@ methods name their target: a delivery names its consumer, and a confirm names th
 When a channel ends, every waiting call raises the error, and so does every later call.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict, deque
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The size of all quorum queues and their waiting dead letters, which every node holds in memory and in each snapshot."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from itertools import chain

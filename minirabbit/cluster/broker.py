@@ -1,7 +1,5 @@
 """The broker of a member.  Sessions use it like that of a single node, but its definitions are the replica's."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from typing import TYPE_CHECKING, Any

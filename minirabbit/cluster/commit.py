@@ -8,8 +8,6 @@ A commit that has begun runs to its end, even if its client dies.  If a queue re
 of the commit may be left, as in RabbitMQ.  But no acknowledgement counts without all messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, cast

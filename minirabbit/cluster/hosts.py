@@ -14,8 +14,6 @@ Before LETTERS_FORMAT, only the home takes such a letter, when it applies the en
 Every node logs that a quorum queue has lost a dead letter, but not again when it replays that entry after a restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, cast

@@ -12,8 +12,6 @@ crash the folder has both or neither.
 Source: a consumer of Kafka gets the same effect if it stores its offset in one transaction with its output.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple, cast

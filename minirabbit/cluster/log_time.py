@@ -11,8 +11,6 @@ and a node that starts assumes the same difference, unless the two facts contrad
 a step of its wall clock, but that of its next start will not.  So the leader records the difference again after each step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

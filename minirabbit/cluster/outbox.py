@@ -10,8 +10,6 @@ The outbox applies backpressure to publishers.  After every MARK_BYTES of publis
 nothing but get an answer.  The outbox is full while the marks for FULL_BYTES are unanswered.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ no messages.  It turns each call into a command, and puts that into the outbox o
 are about this node's clients, so that the counters of all nodes can be added up.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, cast

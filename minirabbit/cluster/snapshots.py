@@ -11,8 +11,6 @@ A restored node must behave like one that has applied every entry.  So the snaps
 consumers, and in which order timers are due.  This file reads and writes the private attributes of a queue for that.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from hashlib import blake2b

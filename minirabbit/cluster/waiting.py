@@ -1,7 +1,5 @@
 """Why a member serves no clients, in words for the log and the management API."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -12,8 +12,6 @@ that has caused a letter.  So every replica keeps the letter, also in its snapsh
 The letters count towards the backlog's limit (backlog.py).  Next: letter_intake.py is the side of the home.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from typing import TYPE_CHECKING
 

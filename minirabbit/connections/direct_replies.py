@@ -14,8 +14,6 @@ Replies for a requester that is gone are dropped.
 Source: https://www.rabbitmq.com/docs/direct-reply-to.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

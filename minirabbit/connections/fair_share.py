@@ -12,8 +12,6 @@ One publish enters all its queues in one turn, and so does a whole transaction, 
 RabbitMQ has a process for each channel and each queue, and Erlang's scheduler makes them take turns.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice

@@ -17,8 +17,6 @@ one the server stays silent for three seconds and closes the socket, which makes
 Source: AMQP 0-9-1, section 2.2.4, and the grammar of class `connection`; https://www.rabbitmq.com/docs/auth-notification.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from functools import lru_cache

@@ -3,8 +3,6 @@
 A channel, its consumers and the handlers read no frame and know no handshake.  `Session` (session.py) is their host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any, Protocol
 

@@ -1,7 +1,5 @@
 """The last step of a publish: a routed message enters its queues, at once or at the commit of a transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

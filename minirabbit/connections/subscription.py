@@ -5,8 +5,6 @@
 The queue decides who gets a message and when; this class only writes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -5,8 +5,6 @@ Only new declarations are refused.  A queue or a policy of an earlier run stays.
 Source: the answers of RabbitMQ 4.2.5 with these settings (tests/golden/rabbit/four.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

@@ -10,8 +10,6 @@ A run whose destination does not survive the restart becomes a gap.  Bindings th
 release, get their buckets as new bindings do.  A cluster stores no rows, because its rows have no gaps (cluster/hosts.py).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any

@@ -6,8 +6,6 @@ The arguments of queues are checked in queues/arguments.py, and those of exchang
 Source: RabbitMQ, `rabbit_channel.erl` (check_name, check_not_default_exchange) and `rabbit_amqqueue.erl`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """How the stored declarations (store/definitions.py) become users, exchanges and queues again at a start."""
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Mapping

@@ -8,8 +8,6 @@ anything changes.  If an entry fails because of the broker's state (a limit is r
 applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any

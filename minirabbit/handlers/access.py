@@ -3,8 +3,6 @@
 Old clients still send it, and RabbitMQ always replies with the same ticket.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.handlers.table import handles

@@ -1,7 +1,5 @@
 """Class `channel`: how a channel begins and ends, and an old form of flow control."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from minirabbit.connections.channel import Channel

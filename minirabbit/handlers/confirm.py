@@ -1,7 +1,5 @@
 """Class `confirm`, RabbitMQ's own: the publishes of a channel are confirmed.  connections/confirms.py says how."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.connections.confirms import Confirms

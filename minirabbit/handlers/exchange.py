@@ -1,7 +1,5 @@
 """Class `exchange`: declare and delete exchanges, and bind one to another.  The rules are the virtual host's."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.handlers.table import handles

@@ -11,8 +11,6 @@ message is examined more closely only if its properties concern the broker (`Pro
 RabbitMQ keeps rights and routes of a channel in a similar way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Class `queue`: declare, delete, bind and purge queues.  The rules are the virtual host's."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.connections.direct_replies import is_known

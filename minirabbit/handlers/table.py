@@ -17,8 +17,6 @@ around it, by `carry_out`, in RabbitMQ's order:
 A handler whose reply must come last sends it itself, and returns None.  Channel.Close does that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 

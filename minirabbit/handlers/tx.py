@@ -3,8 +3,6 @@
 connections/transaction.py keeps them until the commit.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.connections.transaction import Transaction

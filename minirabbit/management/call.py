@@ -12,8 +12,6 @@ Beside that, the permissions of the user count as they do for AMQP, for example 
 Source: https://www.rabbitmq.com/docs/management, "Access and Permissions".
 """
 
-from __future__ import annotations
-
 import json
 from base64 import b64decode
 from collections import defaultdict

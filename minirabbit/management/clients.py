@@ -1,7 +1,5 @@
 """API routes that show connections and channels, and close a connection."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

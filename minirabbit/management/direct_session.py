@@ -6,8 +6,6 @@ A route builds the method that an AMQP client would send.  So every rule exists 
 internal exchanges, the lengths of names, the size of a message, alarms.  RabbitMQ calls this a direct connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -1,7 +1,5 @@
 """What the API shows about one node: its counters, its ports, and its memory and disk."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -3,8 +3,6 @@
 Every route takes a `Call` and returns the response: a list of views (JSON objects), one view, or a status without a body.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import TYPE_CHECKING, Any

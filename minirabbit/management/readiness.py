@@ -6,8 +6,6 @@ name.  For the others, site.py has answered with 503 already if this node is pau
 Source: the answers of RabbitMQ 4.2.5 (tests/golden/rabbit/four.py).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -12,8 +12,6 @@ A long report takes several questions, so that it does not block the node that a
 time is left out.  A node may have no management port, so this file must not import aiohttp.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import defaultdict

@@ -3,8 +3,6 @@
 RabbitMQ has no such route.  Its lists describe every object in full, which costs too much to be asked every second.
 """
 
-from __future__ import annotations
-
 from heapq import nlargest
 from itertools import islice
 from typing import TYPE_CHECKING

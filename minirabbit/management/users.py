@@ -1,7 +1,5 @@
 """API routes for users and their permissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

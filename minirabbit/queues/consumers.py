@@ -10,8 +10,6 @@ Consumers of different queues may wait for the same room: in that limit, or in t
 the room that it finds.  So the consumer that has waited longest is woken first, and then it waits behind the others.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping

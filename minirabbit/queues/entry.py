@@ -4,8 +4,6 @@ A `Message` is shared by all queues that it was routed to.  An `Entry` holds wha
 message expires, which consumer has it, and its position in the order.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -15,8 +15,6 @@ Source: https://www.rabbitmq.com/docs/quorum-queues#dead-lettering; RabbitMQ 3.1
 again only after three minutes.
 """
 
-from __future__ import annotations
-
 import logging
 from contextlib import nullcontext
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ A queue opens no file, reads no clock and knows no other queue.  `VirtualHost` i
 small class of its own.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:

@@ -14,8 +14,6 @@ and a timer goes on in a later turn.  `spare` is the work that a caller wants to
 Source: https://www.rabbitmq.com/docs/maxlength and https://www.rabbitmq.com/docs/ttl.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.queues.arguments import CLASSIC

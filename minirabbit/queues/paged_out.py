@@ -11,8 +11,6 @@ acknowledges in batches would wait forever.  So deliveries are paged out when me
     reject                  it reads the message back, if that is to become a dead letter
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, cast
 
 from minirabbit.message import Message

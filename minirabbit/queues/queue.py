@@ -24,8 +24,6 @@ Source: RabbitMQ 3.13, `rabbit_amqqueue_process` and `rabbit_queue_consumers`.
 Next: consumers.py says whose turn it is.  quorum_queue.py has a subclass with a delivery limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 

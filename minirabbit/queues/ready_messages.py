@@ -16,8 +16,6 @@ RabbitMQ's classic queue has the same two parts (`rabbit_variable_queue`: a list
 on disk), and sorts returned messages into them.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import deque
 from collections.abc import Iterator, Sequence

@@ -6,8 +6,6 @@ set a number, the smaller one wins.  A quorum queue has two exceptions: its poli
 Source: https://www.rabbitmq.com/docs/parameters#policies, and `rabbit_queue_type_util:args_policy_lookup`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Any
 

@@ -8,8 +8,6 @@ Returned messages come before all others.  A queue gets this object with its fir
 Source: https://www.rabbitmq.com/docs/quorum-queues#priorities, and RabbitMQ's rabbit_fifo_v8.erl.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from minirabbit.queues.ready_messages import PriorityMessages, ReadyMessages

@@ -8,8 +8,6 @@ Returned messages come before both lines.  A queue has this object only while it
 Source: https://www.rabbitmq.com/docs/quorum-queues#priorities, and RabbitMQ's `rabbit_fifo_q`.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect
 from collections import deque

@@ -8,8 +8,6 @@ the message, and the log holds the rest.  Unacknowledged messages leave memory t
 Source: https://www.rabbitmq.com/docs/memory, and `reduce_memory_use` of RabbitMQ 3.11's `rabbit_variable_queue`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain, islice
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The cache of routes: what a Basic.Publish was resolved to, by its raw payload.  handlers/publish.py fills and reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

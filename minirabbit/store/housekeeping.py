@@ -23,8 +23,6 @@ Copying goes in pieces of some hundred messages, with pauses, so that clients no
 Source: Rosenblum and Ousterhout, "The Design and Implementation of a Log-Structured File System" (1992), section 3.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any

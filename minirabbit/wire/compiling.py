@@ -18,8 +18,6 @@ Neighbours of fixed size, with the length of the string that follows them, share
 large leads beyond the end, so one check after the last argument is enough.  `source_of` shows what was written.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any

@@ -9,7 +9,7 @@ Nearly all messages are small, and their three frames arrive side by side.  Thre
 A fast path raises no error.  If anything is unusual, it reads nothing, and leaves the frame to the plain reader.
 Repeated messages share their payload and their header, which saves memory and makes the caches keyed by them quick.
 
-The setting `fast_paths = false` turns all this off.  docs/benchmarks/README.md says how many instructions it saves.
+The setting `fast_paths = false` turns all this off.  docs/benchmarks/README.md says how to measure what it saves.
 """
 
 import struct

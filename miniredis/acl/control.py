@@ -10,8 +10,6 @@ is woken.  Each command of a script is checked with the permissions of the scrip
 Source: Redis 7.2 `acl.c`.  Next: log.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

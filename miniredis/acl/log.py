@@ -6,8 +6,6 @@ increases the count of that entry.
 Source: Redis 7.2 `acl.c`, addACLLogEntry.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 from itertools import islice

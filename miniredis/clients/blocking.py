@@ -14,8 +14,6 @@ Inside MULTI or a script no command can wait.  There a `Wait` gets its reply at 
 Source: Redis 7.2 `blocked.c`, which re-executes the command likewise (7.0 served the pop itself).
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator

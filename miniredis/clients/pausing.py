@@ -8,8 +8,6 @@ A shutdown that waits for replicas pauses writes too, and so does a manual failo
 independently of the others.  MIGRATE holds single commands back in the same way, and DEBUG SLEEP holds all.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

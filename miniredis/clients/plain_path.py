@@ -13,8 +13,6 @@ Several calls stand between the socket and a command's function, because other c
 Next: `Engine.call` in engine.py.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from miniredis.absent_commands import absent_error

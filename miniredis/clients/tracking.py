@@ -15,8 +15,6 @@ client's own command causes is sent after that command's reply (`Session.held_pu
 Source: Redis 7.2 `tracking.c`.  Next: commands/tracking.py.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -16,8 +16,6 @@ A manual failover (CLUSTER FAILOVER) loses none: the master pauses its writes, a
 Source: "Redis cluster specification", Replica election and promotion; Redis 7.2 `cluster.c`, clusterHandleSlaveFailover.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 from dataclasses import dataclass, field

@@ -16,8 +16,6 @@ A key is *in flight* from the moment when its RESTORE is sent until the MIGRATE 
 Source: Redis 7.2 `cluster.c`, migrateCommand.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field

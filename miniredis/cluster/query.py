@@ -3,8 +3,6 @@
 The channels of SPUBLISH and SSUBSCRIBE, the *shard channels*, belong to slots as keys do.  So they count as keys here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

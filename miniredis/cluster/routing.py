@@ -12,8 +12,6 @@ accepts the request only after ASKING.  So no client creates a key there that st
 Source: Redis 7.2 `cluster.c`, getNodeByQuery and clusterRedirectClient.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from miniredis.cluster.query import Query

@@ -3,8 +3,6 @@
 Source: Redis 7.2 `acl.c`, aclCommand.
 """
 
-from __future__ import annotations
-
 import logging
 from itertools import islice
 from typing import TYPE_CHECKING, Any

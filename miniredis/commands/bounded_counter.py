@@ -12,8 +12,6 @@ The log gets a SET of the result, as in Redis.
 Source: the replies, events and log of redis-server 8.8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

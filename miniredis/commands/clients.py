@@ -3,8 +3,6 @@
 Source: Redis 7.2 `networking.c`, clientCommand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Sequence
 from typing import TYPE_CHECKING, Any
 

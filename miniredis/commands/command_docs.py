@@ -9,8 +9,6 @@ number of words in a request, and -2 means at least two.  A *key specification* 
 Source: Redis 7.2 `server.c`; documentation, COMMAND, COMMAND DOCS.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import COMMANDS, LOADING, STALE, Command, CommandTable, command, find, named

@@ -5,8 +5,6 @@ all the given directives or none: it checks every value before it changes one.  
 new values, the old ones are put back.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import TYPE_CHECKING
 

@@ -6,8 +6,6 @@ connection ends, or until RESET.  The commands that act on other clients are in 
 Source: Redis 7.2 `networking.c`, `acl.c`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.acl.selectors import Denial, Reason

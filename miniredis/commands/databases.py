@@ -3,8 +3,6 @@
 Source: Redis 7.2 `db.c`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

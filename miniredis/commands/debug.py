@@ -7,8 +7,6 @@ a server on purpose (SEGFAULT, PANIC, OOM) are left out.
 Source: Redis 7.2 `debug.c`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

@@ -3,8 +3,6 @@
 `persistence/dump.py` describes the format.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, READONLY, WRITE, command

@@ -4,8 +4,6 @@ The commands that change libraries are logged unchanged.  For FCALL, the log get
 run.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ALLOW_BUSY, DENYOOM, NOSCRIPT, WRITE, command

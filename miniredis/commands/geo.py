@@ -8,8 +8,6 @@ GEOSEARCH has replaced the four GEORADIUS commands, which remain.  All six read 
 Source: Redis 7.2 `geo.c`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any

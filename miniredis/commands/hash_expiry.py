@@ -7,8 +7,6 @@ Source: Redis documentation of these commands; the replies, events and log of re
 Next: keyspace/field_expiry.py, which removes the fields.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

@@ -5,8 +5,6 @@ Older servers know neither.  So the log gets their effects, as HSET, HDEL, HPEXP
 Source: the replies, events and log of redis-server 8.8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -6,8 +6,6 @@ so that a replay of the log produces the same bytes.
 Source: Redis 7.2 `hyperloglog.c`.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A time to live is stored and logged as the moment at which it ends (EXPIRE becom
 the log would restart every countdown.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from miniredis.command import DENYOOM, FAST, READONLY, TOUCHES_ARBITRARY_KEYS, WRITE, command

@@ -5,8 +5,6 @@
 Source: Redis 7.2 `latency.c`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import TYPE_CHECKING, Any
 

@@ -4,8 +4,6 @@ A blocking command is a plain one that returns a `Wait` if it finds nothing.  It
 appears (clients/blocking.py).  It is logged as the pop that happened, because a replay of the log must never block.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any

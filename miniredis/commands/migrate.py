@@ -3,8 +3,6 @@
 Source: Redis 7.2 `cluster.c`, migrateCommand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Each command checks by itself which options exclude each other, because it must 
 Redis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 

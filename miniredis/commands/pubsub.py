@@ -10,8 +10,6 @@ every node.  On one node they are a second set of channels.
 Source: Redis 7.2 `pubsub.c`.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import FAST, LOADING, MAY_REPLICATE, NOSCRIPT, PUBSUB, STALE, command

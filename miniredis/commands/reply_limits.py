@@ -3,8 +3,6 @@
 A negative count lets SRANDMEMBER, HRANDFIELD and ZRANDMEMBER repeat their picks.  MGET may name one key many times.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

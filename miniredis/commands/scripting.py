@@ -1,7 +1,5 @@
 """Scripting: EVAL and its family, and the cache of programs behind EVALSHA."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

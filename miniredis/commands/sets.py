@@ -5,8 +5,6 @@ The log must not depend on chance, so SPOP is logged as an SREM of the members t
 Source: Redis 7.2 `t_set.c`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """SLOWLOG: the latest commands that took longer than a limit.  `miniredis/monitoring/slowlog.py` keeps the entries."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ADMIN, LOADING, STALE, command

@@ -9,8 +9,6 @@ can see this order, because a sum of floats depends on it.
 Source: Redis 7.2 `t_zset.c`, zunionInterDiffGenericCommand.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import islice

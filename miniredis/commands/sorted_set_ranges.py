@@ -7,8 +7,6 @@ work on these positions.
 Source: Redis 7.2 `t_zset.c`, zrangeGenericCommand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple

@@ -7,8 +7,6 @@ ZMPOP and the blocking pops are logged as a ZPOPMIN or ZPOPMAX of one key, becau
 block nor search among keys.  Source: Redis 7.2 `t_zset.c`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any

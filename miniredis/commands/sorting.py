@@ -11,8 +11,6 @@ how they are stored.  ALPHA compares texts as C does: up to a zero byte, unless 
 Source: Redis 7.2 `sort.c`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any

@@ -12,8 +12,6 @@ The log gets XACK and XDEL, which older servers know too.
 Source: the replies and events of redis-server 8.8.  Next: stream_info.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import batched
 from typing import TYPE_CHECKING

@@ -12,8 +12,6 @@ Redis 7.2 does not log the third effect, and logs the fourth only for NOACK.
 Source: Redis 7.2 `t_stream.c`.  Next: stream_reading.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -3,8 +3,6 @@
 Source: Redis 7.2 `t_stream.c`, xinfoCommand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Any

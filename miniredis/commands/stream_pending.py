@@ -8,8 +8,6 @@ XCLAIM has a second use.  XREADGROUP is logged as an XCLAIM of each entry, whose
 Source: Redis 7.2 `t_stream.c`.  Next: stream_deleting.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

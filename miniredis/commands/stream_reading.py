@@ -12,8 +12,6 @@ one loop serves both new entries and retries.  Such a reader also wakes when a p
 Source: Redis 7.2 `t_stream.c`, xreadCommand; for CLAIM, the replies of redis-server 8.8.  Next: stream_pending.py.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any

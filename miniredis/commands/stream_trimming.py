@@ -11,8 +11,6 @@ and `~` only limits the work.  Older servers know no policy, so the log gets the
 Source: Redis 7.2 `t_stream.c`; for the policies, the replies and events of redis-server 8.8.  Next: stream_groups.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from operator import eq

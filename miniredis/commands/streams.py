@@ -7,8 +7,6 @@ The log must repeat exactly what a command did, also on a server with another cl
 Source: Redis 7.2 `t_stream.c`.  Next: stream_trimming.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 

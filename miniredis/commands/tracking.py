@@ -3,8 +3,6 @@
 Source: Redis 7.2 `networking.c`, clientCommand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING

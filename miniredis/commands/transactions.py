@@ -13,8 +13,6 @@ The queueing is in `clients/plain_path.py`, because it applies to every command.
 Source: Redis 7.2 `multi.c`; documentation, "Transactions".
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.command import ALLOW_BUSY, FAST, LOADING, NOSCRIPT, SKIP_SLOWLOG, STALE, command

@@ -15,8 +15,6 @@ the work.
 Source: Redis 7.2 `evict.c`.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 from typing import TYPE_CHECKING
 

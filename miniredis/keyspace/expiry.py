@@ -12,8 +12,6 @@ They may use another quarter of a core.
 Source: Redis 7.2 `expire.c`, activeExpireCycle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

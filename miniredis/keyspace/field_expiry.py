@@ -12,8 +12,6 @@ that changes a deadline, or puts a hash under a new key, must call `Database.not
 Source: Redis documentation, HEXPIRE and "Redis hashes"; the replies, events and log of redis-server 7.4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Most commands use these tables, so a timer checks them, and no command has to.  
 A scan uses its own index (buckets.py), so it does not notice.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from miniredis.keyspace.shards import SHARDS

@@ -3,8 +3,6 @@
 The names follow the Prometheus exporter for Redis that people already have dashboards for, under our own prefix.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from serving.admin import Admin, Metric, connection_metrics

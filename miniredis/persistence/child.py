@@ -4,8 +4,6 @@ Only one child runs at a time, because each may need as much memory again as the
 it, and snapshotter.py explains how it gets its copy of the data.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Collection, Iterator
 from functools import partial

@@ -3,8 +3,6 @@
 Such a move is a *jump*.  With it, a test can let an hour's keys expire without waiting for an hour.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING

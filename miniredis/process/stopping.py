@@ -7,8 +7,6 @@ Both must make sure that no write is acknowledged after the data was last saved.
 `server.rescuing` means that a script has run for too long, and that other clients are being answered in the middle of it.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import TYPE_CHECKING
 

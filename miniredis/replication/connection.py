@@ -4,8 +4,6 @@ To the server the master is one more client, so its connection takes turns with 
 like a reply.  But its bytes go to replica.py, and the limits for clients do not apply to it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from miniredis.client import BLOCKED, Client, shown_address

@@ -14,8 +14,6 @@ A client that wants to know whether they have its write sends WAIT.
 Source: Redis 7.2 `replication.c`, syncCommand.  Next: replica.py is the other end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

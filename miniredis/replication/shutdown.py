@@ -11,8 +11,6 @@ A replica waits for its own replicas in the same way.  It also waits until it ha
 Source: Redis 7.2 `server.c`, prepareForShutdown.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING

@@ -13,8 +13,6 @@ affect it.
 Source: Redis 7.2 `functions.c`.  Next: registration.lua.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The corrections finish a failover whose leader has died, and demote the old master when it returns.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from miniredis.sentinel import data_safety

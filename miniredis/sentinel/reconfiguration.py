@@ -3,8 +3,6 @@
 A replica is *pending* until it is sent REPLICAOF, then *syncing*, and *done* when it is linked to the new master.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from miniredis.sentinel import data_safety, replicaof

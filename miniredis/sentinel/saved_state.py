@@ -11,8 +11,6 @@
 Source: Redis 7.2 `sentinel.c`, sentinelHandleConfiguration, rewriteConfigSentinelOption.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING

@@ -1,5 +1,5 @@
 """A fast path for reading requests.  You may skip this file: requests.py reads the same requests, and `fast-paths no`
-uses only that.  docs/benchmarks/README.md says what the fast paths gain.
+uses only that.  docs/benchmarks/README.md says how to measure what the fast paths gain.
 
 A parser in C looks at one byte after another.  In Python every step is slow, so `bytes.split` does that work.  It cuts
 all received bytes at CRLF, and the reader *checks* that each token is as long as the previous token announces.  There are

@@ -4,8 +4,6 @@ They can be wrong although the reply is right.  For example, a SET of an expired
 expiry is published.  `Witnesses.look` compares them after each request.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path

@@ -39,8 +39,6 @@ NOT_OPTIONS = {
 
 HEAD = '''"""The settings with their types, for mypy and editors.  `make settings` writes this file from the options."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from serving.config import TypedSettings
@@ -99,7 +97,6 @@ def text_of(file: str) -> str:
     head = HEAD + "".join(f"    {line}\n" for line in imports)
     if not imports:
         head = HEAD.replace("from typing import TYPE_CHECKING\n\n", "").removesuffix("\nif TYPE_CHECKING:\n")
-        head = head.replace("from __future__ import annotations\n\n", "")
     text = head + classes
     for step in (["check", "--select", "I", "--fix", "--quiet"], ["format"]):
         command = [sys.executable, "-m", "ruff", *step, "--stdin-filename", file]

@@ -15,8 +15,6 @@ killed and started, and all is checked again.
 Next: simulated.py runs this on simulated brokers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
