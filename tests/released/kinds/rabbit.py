@@ -3,6 +3,7 @@
 Arguments go by position, so their number is a detail.  An argument or policy setting counts because each replica acts on it.
 """
 
+from annotationlib import Format
 from inspect import signature
 
 from minirabbit.cluster import changes, commands, consensus, links, member, replica, snapshots
@@ -18,7 +19,7 @@ LEADERS = ("ROTATE", "UPGRADE")
 
 
 def arguments(function):
-    return [f"arguments={len(signature(function).parameters)}"]
+    return [f"arguments={len(signature(function, annotation_format=Format.STRING).parameters)}"]
 
 
 def commands_of(server, word):
