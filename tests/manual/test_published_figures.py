@@ -58,8 +58,8 @@ WORKLOADS = {
     "messages to a quorum queue, one publisher": lambda: on_both_disks("minirabbit, one client"),
     "the same, 50 publishers": lambda: on_both_disks("minirabbit, 50 clients"),
     "SETs on one node, 50 clients": lambda: on_both_disks("kvstore, 50 clients")[::2],
-    "browsers' requests, on one core": lambda: pair(*LB, "browsers, no two heads alike", "haproxy"),
-    "POSTs, on one core": lambda: pair(*LB, "a POST of 200 bytes", "haproxy"),
+    "browsers' requests": lambda: pair(*LB, "browsers, no two heads alike", "haproxy"),
+    "POSTs": lambda: pair(*LB, "a POST of 200 bytes", "haproxy"),
     "decisions in Redis, one caller": lambda: pair(*LIMITERS, "blocking: fixed_window", "throttled-py"),
 }
 
@@ -85,7 +85,8 @@ def test_the_text_has_the_rates_of_the_originals_defaults_and_our_worst_cases():
     _, kafka = pair("kafka.md", "CPU time for a MB", "1 KB, a stream of librdkafka to 1 partition", "kafka")
     pipelines = times_slower("redis.md", "-P 16, persistence off", "redis-server")
     jobs = times_slower("redis.md", "Jobs for each CPU-second", "redis-server")
-    ours, haproxy = pair(*LB, "browsers over HTTP/2", "haproxy")
-    commands = max(each["mini µs"] / each["redis-server µs"] for each in rows("redis.md", "worst exceptions").values())
-    expected = rounded([redis, kafka, pipelines, jobs, haproxy / ours, commands])
+    balancer = times_slower(*LB, "haproxy")
+    cells = rows("redis.md", "worst other cells") | rows("redis.md", "worst exceptions")
+    commands = max(each["mini µs"] / each["redis-server µs"] for each in cells.values())
+    expected = rounded([redis, kafka, pipelines, jobs, balancer, commands])
     assert re.findall(r"\*\*([\d,.]+)\*\*", SECTION) == expected
