@@ -324,7 +324,7 @@ def all_keys_of(table):
 
 
 def test_settings_names_the_defaults_that_are_applied_later():
-    """These keys are None unless the file has them, so their meanings must name the defaults."""
+    """Some keys are None unless the file has them, so their meanings must name the defaults."""
     text = " ".join(CliRunner().invoke(main, ["lb", "settings"]).output.split())
     assert "local (the default), open or closed" in text
     assert f"remembered ({REMEMBERED_SECONDS / 60:.0f}m by default)" in text

@@ -80,7 +80,7 @@ def test_a_line_has_the_figures_of_its_report(workload):
 
 
 def test_the_text_has_the_rates_of_the_originals_defaults_and_our_worst_cases():
-    """These figures are in bold."""
+    """The README prints such figures in bold."""
     _, redis = pair("redis.md", "-P 1, persistence off", "SET", "redis-server")
     _, kafka = pair("kafka.md", "CPU time for a MB", "1 KB, a stream of librdkafka to 1 partition", "kafka")
     pipelines = times_slower("redis.md", "-P 16, persistence off", "redis-server")

@@ -3,7 +3,7 @@
 from chaos.planted import Change
 from kvstore.network.peer_link import ServerChannel
 from kvstore.node import Node
-from kvstore.requests.read import Read
+from kvstore.requests.read_tally import ReadTally
 from kvstore.server import Server
 from kvstore.storage import inventory
 from kvstore.storage.bitcask import Bitcask
@@ -31,7 +31,7 @@ MEMORY_LIMIT = Exempt("as in Riak's Bitcask, all keys are in memory, and no sett
 
 PLANTED_BUGS = {
     "FOLDERS": ("one node", Change(inventory.differences, "listed and listed.head_crc", "False and listed.head_crc")),
-    "LOST_DISK": ("three nodes", Change(Read.record_reply, "not is_refilling and ", "")),
+    "LOST_DISK": ("three nodes", Change(ReadTally.on_copy, "not is_refilling and ", "")),
     "POWER": ("merge", Change(Node._merge_file, "await self.anti_entropy.until_durable()", "pass")),
     "FAIRNESS": ("merge of small files", Change(Node._merge_file, "await self._until_disk_answers()", "pass")),
     "FULL_DISK": (
