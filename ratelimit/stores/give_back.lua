@@ -21,8 +21,12 @@ local first, second, third = string.match(call('GET', key), '^(%d+):(%d+):?(%d*)
 if algorithm == 'gcra' then
   local ms = floor(cost * period_ms / rate)
   local remainder = second - (cost * period_ms - ms * rate)
-  if remainder < 0 then ms, remainder = ms + 1, remainder + rate end
-  first, second = max(0, first - ms), remainder
+  if remainder < 0 then  -- borrow a millisecond
+    ms = ms + 1
+    remainder = remainder + rate
+  end
+  first = max(0, first - ms)
+  second = remainder
 elseif algorithm == 'token_bucket' then
   second = min(capacity * period_ms, second + cost * period_ms)
 elseif algorithm == 'leaking_bucket' then

@@ -44,9 +44,12 @@ end
 if algorithm == 'sliding_window_counter' then
   local start_ms, previous, current = new_start_ms, 0, 0
   if elapsed_ms and -period_ms <= elapsed_ms and elapsed_ms < period_ms then
-    start_ms, previous, current = first, second, third
+    start_ms = first
+    previous = second
+    current = third
   elseif elapsed_ms and period_ms <= elapsed_ms and elapsed_ms < 2 * period_ms then
-    start_ms, previous = first + period_ms, third
+    start_ms = first + period_ms
+    previous = third
   end
   return store(start_ms + 2 * period_ms, '%d:%d:%d', start_ms, previous, min(current + cost, capacity))
 end

@@ -503,7 +503,8 @@ def test_a_bug_in_a_handler_that_has_waited_closes_its_connection(cluster, clien
 
 @pytest.mark.parametrize("node", "abc")
 def test_a_direct_reply_finds_its_client_through_any_node_and_only_while_it_waits(cluster, node):
-    requester, responder = cluster.b.client(), getattr(cluster, node).client()
+    requester = cluster.b.client()
+    responder = getattr(cluster, node).client()
     requester.consume(PSEUDO_QUEUE, no_ack=True)
     name = requester.session.channels[1].reply_name
     assert responder.counts(name) == (0, 1)
