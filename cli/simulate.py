@@ -92,10 +92,11 @@ def command(server: str, judge: Judge, until: float, *own: click.Option, help: s
         if options["story"] and options["replay"] is None and bug is None:
             raise click.UsageError("--story tells one seed: add --replay SEED, or --bug NAME.")
         if bug is not None:
-            if mixed := [name for name in chosen if is_given(name)]:
-                raise click.UsageError(f"--{mixed[0]} cannot be used with --bug, since a bug has its own settings.")
+            if mixed := [option.opts[0] for option in own if option.name and is_given(option.name)]:
+                raise click.UsageError(f"{mixed[0]} cannot be used with --bug, since a bug has its own settings.")
             sys.exit(run_bug(server, bug, until, options))
-        words = [f"--{name}" if value is True else f"--{name} {value}" for name, value in chosen.items() if value]
+        flags = {option.opts[0]: chosen[option.name] for option in own if option.name}
+        words = [flag if value is True else f"{flag} {value}" for flag, value in flags.items() if value]
         sys.exit(campaign.run(" ".join([server, *words]), partial(judge, **chosen), until=until, **options))
 
     created = simulate.command(server, help=help)(run)
@@ -141,6 +142,11 @@ TRANSACTIONS = click.Option(
     ["--transactions"], is_flag=True, help="Run transactional workers and the log cleaner in every seed."
 )
 MOVES = click.Option(["--moves"], is_flag=True, help="Reassign partitions between brokers in every seed.")
+SLOW_DISKS = click.Option(
+    ["--slow-disks"],
+    is_flag=True,
+    help="Let no node fail, but disks be slow or stall.  No acknowledged write may be lost.",
+)
 
 # fmt: off
 redis = command(

@@ -45,7 +45,7 @@ def run(words, seed, twice):
     simulated = import_module(f"chaos.{name.replace('-', '_')}.simulated")
     judge = getattr(simulated, "judge_miniredis" if name == "redis" else f"judge_{name.replace('-', '_')}")
     parsed = simulate.commands[name].make_context(name, list(options)).params
-    chosen = {option: value for option, value in parsed.items() if f"--{option}" in options}
+    chosen = {option: value for option, value in parsed.items() if f"--{option.replace('_', '-')}" in options}
     with patch.object(SimulatedDisk, "power_loss", power_loss_with_zeros):
         return run_seed(partial(judge, **chosen), seed, until=simulated.UNTIL_S, twice=twice)
 
