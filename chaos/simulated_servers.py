@@ -30,6 +30,7 @@ from kvstore.keys import DEFAULT_TYPE, partition_of, prefix_of
 from minikafka.settings.options import OPTIONS as KAFKA_OPTIONS
 from serving.readers import read_arguments
 from simulation.world import Host, World
+from tooling.processes.redis_ha import SENTINEL_TIMEOUTS, SERVER_LINES
 
 MASTER_NAME = "mymaster"
 SENTINEL_PORT = 26379
@@ -147,9 +148,7 @@ class Redis(Servers):
         self._sentinels = sentinels
         secret = json.dumps(password, ensure_ascii=False)
         master = f"{servers[0]} {redis.PORT}"
-        lines = ['save ""', "appendonly yes"]
-        if sentinels:
-            lines += ["repl-diskless-sync-delay 0", "repl-timeout 10", "repl-ping-replica-period 1"]
+        lines = ['save ""', *(SERVER_LINES if sentinels else ["appendonly yes"])]
         for name in servers:
             role = [f"replicaof {master}"] if name != servers[0] else []
             self._write(name, "redis.conf", [*lines, f"masterauth {secret}", *role])
@@ -158,8 +157,7 @@ class Redis(Servers):
         watching = [
             "resolve-hostnames yes",
             f"monitor {MASTER_NAME} {master} 2",
-            f"down-after-milliseconds {MASTER_NAME} 2000",
-            f"failover-timeout {MASTER_NAME} 5000",
+            *SENTINEL_TIMEOUTS,
             *(f"known-replica {MASTER_NAME} {name} {redis.PORT}" for name in servers[1:]),
             *([f"auth-pass {MASTER_NAME} {secret}"] if password else []),
         ]

@@ -61,10 +61,14 @@ async def stall_disks(world: World, hosts: Sequence[str], seconds: float = STALL
         await asyncio.sleep(seconds)
 
 
+def draw_duration_s(random: Random) -> float:
+    return random.uniform(*random.choice(DURATIONS_S))
+
+
 async def disturb_disks(world: World, random: Random, one: str, everyone: Sequence[str]) -> str:
     """Draw one of SLOW_DISK_FAULTS for the host `one` or for `everyone`, and return its name when it is over."""
     fault = random.choice(SLOW_DISK_FAULTS)
-    seconds = random.uniform(*random.choice(DURATIONS_S))
+    seconds = draw_duration_s(random)
     world.meet("fault", fault, SLOW_DISK_FAULTS)
     world.note(f"fault: {fault} for {seconds:.0f} s")
 

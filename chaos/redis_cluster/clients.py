@@ -29,6 +29,7 @@ KINDS = {
 }
 """The commands of each kind of write.  @ stands for the hash tag in braces, and # for the number."""
 REDIRECTIONS_MAX = 5
+REPLY_S = 2 * TIMEOUT_S  # how long a client usually waits for a reply
 
 
 @dataclass(eq=False)
@@ -67,12 +68,12 @@ class Clients:
         self.owners: dict[int, str] = {}
         self.on_acknowledged: Callable[[Write], None] = lambda write: None
 
-    async def run(self, slots: Sequence[int], think_s: float, count: int = 10**9) -> None:
+    async def run(self, slots: Sequence[int], think_s: float, count: int = 10**9, timeout_s: float = REPLY_S) -> None:
         for _ in range(count):
-            await self.write(self.random.choice(slots), self.random.choice(list(KINDS)))
+            await self.write(self.random.choice(slots), self.random.choice(list(KINDS)), timeout_s)
             await asyncio.sleep(self.random.uniform(0, 2 * think_s))
 
-    async def write(self, slot: int, kind: str = "list") -> bool:
+    async def write(self, slot: int, kind: str = "list", timeout_s: float = REPLY_S) -> bool:
         """Send a new write, and return whether it was acknowledged.  Some begin at any node, as a new client does."""
         write = Write(len(self.writes) + 1, slot, kind)
         self.writes.append(write)
@@ -81,7 +82,8 @@ class Clients:
         asking = False
         with suppress(*LOST):
             for _ in range(REDIRECTIONS_MAX):
-                error = await self._send(write, asking)
+                async with asyncio.timeout(timeout_s):
+                    error = await self._send(write, asking)
                 if error is None:
                     write.outcome = "acknowledged"
                     self.on_acknowledged(write)
@@ -97,6 +99,6 @@ class Clients:
 
     async def _send(self, write: Write, asking: bool) -> ReplyError | None:
         """Send `write` to its server, and return the first error.  Raises one of LOST."""
-        async with asyncio.timeout(2 * TIMEOUT_S), self.cluster.connected(write.server) as client:
+        async with self.cluster.connected(write.server) as client:
             replies: list[Any] = await client.pipeline(map(as_bytes, [["ASKING"]] * asking + write.commands))
         return next((reply for reply in replies[asking:] if isinstance(reply, ReplyError)), None)

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from chaos import frame
-from chaos.frame import Violated, cancel, counted
+from chaos.frame import Action, Violated, cancel, counted
 from chaos.redis.wire import ReplyError
 from chaos.redis_cluster.admin import Layout
 from chaos.redis_cluster.clients import TAGS
@@ -59,11 +59,12 @@ class Run:
         self.tasks: list[asyncio.Task[None]] = []
         self.replaced: set[str] = set()  # by a manual failover
 
-    async def run(self) -> Report:
+    async def run(self, *phases: Action) -> Report:
+        """Play these phases, or the usual three.  Only the first one may lose nothing."""
         await self.harness.form(self.admin_timeout_s)
         for slot in TAGS:
             await self.clients.run([slot], think_s=0, count=5)
-        for phase in (self._calm, self._outage, self._storm):
+        for phase in phases or (self._calm, self._outage, self._storm):
             self._start_clients()
             await phase()
             await self._examine()

@@ -15,13 +15,16 @@ from chaos.redis_cluster.admin import Admin
 from chaos.redis_cluster.clients import Clients
 from chaos.redis_cluster.invariants import Checker
 from chaos.redis_cluster.scenario import FAULTS, OPERATIONS, OUTAGES, Plan, Report, Run
+from chaos.redis_cluster.slow_disks import SlowDisks
 from chaos.redis_ha.invariants import after
 from chaos.redis_ha.simulated import PERSISTENCE
+from chaos.redis_ha.slow_disks import draw_rounds
 from chaos.simulated import Harness, meet_all
 from chaos.slow_disks import drawn_group_commit
 from durable.replace_file import replace_file
 from miniredis.server import Server
 from simulation.world import World
+from tooling.processes.redis_cluster import TIMEOUTS
 
 UNTIL_S = 3000.0
 ADDRESSES = {f"10.0.0.{number}": (f"10.0.0.{number}", 7000 + number) for number in range(1, 20)}
@@ -51,6 +54,7 @@ class Shape:
     persistence: str = "everysec"
     needs_full_coverage: bool = True
     extra_setting: str = "none"
+    slow_disks: tuple[str, ...] = ()  # the rounds of slow_disks.py.  The nodes then have the lab's settings
 
 
 def draw_shape(world: World) -> Shape:
@@ -105,7 +109,9 @@ class SimulatedHarness(Harness):
             "cluster-enabled yes",
             f"fast-paths {'yes' if shape.fast_paths else 'no'}",
         ]
-        if shape.tuned:
+        if shape.slow_disks:
+            lines += [f"{setting} {value}" for setting, value in TIMEOUTS.items()]
+        elif shape.tuned:
             lines += ["hz 2", "repl-timeout 4", "repl-ping-replica-period 1", "repl-diskless-sync-delay 0"]
             lines += [f"cluster-node-timeout {1000 * shape.timeout_s}", *PERSISTENCE[shape.persistence]]
             lines += [] if shape.extra_setting == "none" else [shape.extra_setting]
@@ -170,15 +176,25 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     drawn = world.network.options
     world.network.options = replace(drawn, split=min(drawn.split, 0.02), loss=0.0, window_bytes=64 * 1024)
     with drawn_group_commit(world):
-        report = await Run(SimulatedHarness(world, shape), shape.plan).run()
+        run = Run(SimulatedHarness(world, shape), shape.plan)
+        if shape.slow_disks:
+            return await run.run(SlowDisks(world, run, shape.slow_disks).play)
+        report = await run.run()
     meet_all(world, "fault", shape.plan.storm, FAULTS)
     meet_all(world, "operator", shape.plan.operations, OPERATIONS)
     meet_all(world, "cause of a loss", report.lost, ("failover", "restart", "open slot"))
     return report
 
 
-async def judge_redis_cluster(world: World) -> Report:
+def with_slow_disks(rounds: tuple[str, ...]) -> Shape:
+    """Return the shape of the lab, with these rounds of slow_disks.py and no other fault."""
+    return Shape(Plan(), replicas=(1, 1, 1), timeout_s=int(TIMEOUTS["cluster-node-timeout"]) // 1000, slow_disks=rounds)
+
+
+async def judge_redis_cluster(world: World, slow_disks: bool = False) -> Report:
     """Run the shape that the seed of `world` draws."""
+    if slow_disks:
+        return await judge_shape(world, with_slow_disks(draw_rounds(world)))
     return await judge_shape(world, draw_shape(world))
 
 

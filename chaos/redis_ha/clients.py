@@ -140,6 +140,7 @@ class Writer:
         self.loyal = loyal
         self.answered = answered
         self.waitaof = waitaof
+        self.timeout_s = TIMEOUT_S  # for the reply to a write
         self.writes: list[Write] = []
         self.may_write = asyncio.Event()  # an episode clears it to pause this writer
         self.may_write.set()
@@ -159,7 +160,7 @@ class Writer:
     async def _write_to(self, server: str, think_s: float) -> None:
         """Write until a sentinel names another master.  Raises one of FAILURES."""
         async with self.cluster.connected(server) as client:
-            async with asyncio.timeout(TIMEOUT_S):
+            async with asyncio.timeout(self.timeout_s):
                 await client.call("SELECT", list_of(self.number)[0])
             while True:
                 await self.may_write.wait()
@@ -175,7 +176,7 @@ class Writer:
         commands: Sequence[Command] = [as_bytes(("RPUSH", list_of(self.number)[1], write.number))]
         if self.random.random() < 0.3:
             commands = [(b"MULTI",), *commands, as_bytes(self.random.choice(OTHER_WRITES).split()), (b"EXEC",)]
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(self.timeout_s):
             if isinstance(reply := (await client.pipeline(commands))[-1], ReplyError):
                 write.refused = True
                 raise reply

@@ -167,7 +167,7 @@ class Run:
                 await self.nemesis.storm(plan.storm, plan.storm_faults, plan.storm_s)
             self.note("all faults have ended")
             await self.until_stable()
-            await self._write_is_acknowledged("after the faults", self.cluster.servers)
+            await self.until_acknowledged("after the faults", self.cluster.servers)
         finally:
             errors = await cancel(tasks)
         if errors:
@@ -203,7 +203,7 @@ class Run:
                 server, "CONFIG", "SET", "min-replicas-to-write", min_replicas, "min-replicas-max-lag", plan.max_lag_s
             )
         calm_since = self.now()
-        await self._write_is_acknowledged("before an outage", [master])
+        await self.until_acknowledged("before an outage", [master])
         self.note(f"fault: {OUTAGES[kind]}; the master is {master}, and min-replicas-to-write is {min_replicas}")
         failed = await self._begin_outage(kind, master, replicas)
         outcome = Outcome(kind, min_replicas, master, self.now())
@@ -211,7 +211,7 @@ class Run:
         # A new master needs a server that was a replica.  To take writes, it may need replicas of its own.
         left = [server for server in (master, *replicas) if server not in failed]
         if len(left) > min_replicas:
-            await self._write_is_acknowledged(f"during the outage in which {OUTAGES[kind]}", left)
+            await self.until_acknowledged(f"during the outage in which {OUTAGES[kind]}", left)
             outcome.resumed_s = self.now() - outcome.began_s if master in failed else None
         await asyncio.sleep(outcome.began_s + plan.outage_s - self.now())
 
@@ -258,7 +258,7 @@ class Run:
     def _writes(self) -> list[Write]:
         return [write for writer in self.writers for write in writer.writes]
 
-    async def _write_is_acknowledged(self, when: str, servers: list[str]) -> None:
+    async def until_acknowledged(self, when: str, servers: list[str]) -> None:
         """Wait until one of `servers` has acknowledged a write that is sent from now on."""
         sent = [len(writer.writes) for writer in self.writers]
 

@@ -18,6 +18,7 @@ from chaos.redis_ha.clients import NAME, Cluster
 from chaos.redis_ha.nemesis import FAULTS, OPERATIONS, OUTAGES, SETTING_CHANGES
 from chaos.redis_ha.scenario import WRITERS, Plan, Report, Run
 from chaos.redis_ha.simulated_episodes import EPISODES, Episodes, is_possible
+from chaos.redis_ha.slow_disks import SETTLED_WITHIN_S, SlowDisks, draw_rounds
 from chaos.simulated import Harness, meet_all, stop_request
 from chaos.slow_disks import drawn_group_commit
 from durable.replace_file import replace_file
@@ -30,6 +31,7 @@ from miniredis.server import Server as RedisServer
 from serving.background import Background
 from serving.readers import read_redis_conf
 from simulation.world import Host, World
+from tooling.processes.redis_ha import SENTINEL_TIMEOUTS, SERVER_LINES
 
 UNTIL_S = 9000.0
 PERSISTENCE = {
@@ -60,6 +62,7 @@ class Shape:
     clocks: str = "right"
     episode: str = "none"
     fast_paths: bool = True
+    slow_disks: tuple[str, ...] = ()  # the rounds of slow_disks.py.  The nodes then have the lab's settings
 
 
 def draw_shape(world: World) -> Shape:
@@ -133,6 +136,8 @@ class SimulatedHarness(Harness):
 
     def _server_lines(self) -> list[str]:
         shape = self.shape
+        if shape.slow_disks:
+            return [*SERVER_LINES]
         if not shape.tuned:
             return []
         copies = f"repl-backlog-size {shape.backlog_bytes}", f"repl-diskless-sync-delay {shape.diskless_delay_s}"
@@ -140,14 +145,18 @@ class SimulatedHarness(Harness):
 
     def _sentinel_lines(self) -> list[str]:
         shape = self.shape
-        times = f"down-after-milliseconds {NAME} {shape.down_after_s * 1000}", f"failover-timeout {NAME} 3000"
-        return ["resolve-hostnames yes", f"monitor {NAME} redis-1 6379 {shape.quorum}", *(times if shape.tuned else ())]
+        lines = ["resolve-hostnames yes", f"monitor {NAME} redis-1 6379 {shape.quorum}"]
+        if shape.slow_disks:
+            lines += SENTINEL_TIMEOUTS
+        elif shape.tuned:
+            lines += [f"down-after-milliseconds {NAME} {shape.down_after_s * 1000}", f"failover-timeout {NAME} 3000"]
+        return lines
 
     async def sentinel(self, host: Host) -> None:
         """Run a sentinel from the file on its host's disk."""
 
         def watch(server: Server) -> None:
-            if self.shape.tuned:
+            if self.shape.tuned and not self.shape.slow_disks:
                 server.sentinel.periods = SHORT_PERIODS
             server.tick_s = (0.1, 0.2) if self.shape.tuned else (0.3, 0.6)  # ticks would be most of a seed's work
             self.sentinels.watch(host.name, server)
@@ -205,6 +214,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     if shape.episode != "none":
         episodes = Episodes(world, run, harness.servers.newest, harness.groups, harness.servers.data_deleted)
         run.opening = partial(episodes.play, shape.episode)
+    if shape.slow_disks:
+        run.opening = SlowDisks(world, run, shape.slow_disks).play
 
     # A machine that sleeps is one more fault, so it belongs into the storm.  Other clocks are wrong all the time.
     clocks = WrongClocks(world, shape.clocks, lambda: harness.cluster.servers + harness.cluster.sentinels).going_wrong()
@@ -212,14 +223,22 @@ async def judge_shape(world: World, shape: Shape) -> Report:
         run.during_storm = clocks
     with drawn_group_commit(world), nullcontext() if sleeps else clocks:
         await run.run()
-    meet_all(world, "fault", [fault for fault in run.report.faults if fault in FAULTS], FAULTS)
-    meet_all(world, "operator", run.nemesis.operations, [*OPERATIONS, *SETTING_CHANGES])
+    if not shape.slow_disks:
+        meet_all(world, "fault", [fault for fault in run.report.faults if fault in FAULTS], FAULTS)
+        meet_all(world, "operator", run.nemesis.operations, [*OPERATIONS, *SETTING_CHANGES])
     run.report.violations = [*dict.fromkeys(harness.violations)][:5] + run.report.violations[:5]
     return run.report.verify()
 
 
-async def judge_redis_ha(world: World) -> Report:
+def with_slow_disks(rounds: tuple[str, ...]) -> Shape:
+    """Return the shape of the lab, with these rounds of slow_disks.py and no other fault."""
+    return Shape(Plan((), timeout_s=SETTLED_WITHIN_S, think_s=0.5), persistence="default", slow_disks=rounds)
+
+
+async def judge_redis_ha(world: World, slow_disks: bool = False) -> Report:
     """Run the shape that the seed of `world` draws."""
+    if slow_disks:
+        return await judge_shape(world, with_slow_disks(draw_rounds(world)))
     return await judge_shape(world, draw_shape(world))
 
 

@@ -60,7 +60,12 @@ async def test_the_transaction_of_sentinel_changes_the_role_for_good(cluster):
     cluster.world.power_loss("b")
     await node.start()
     await node.catches_up_with(master)
-    assert [await each("CLIENT KILL TYPE normal") for each in (master, node)] == [0, 0]
+    # The master may have one normal client: the connection that `b` was opening when its power failed.
+    resyncs = await master.copies()
+    await master("CLIENT KILL TYPE normal", "SET k v")
+    assert await node("CLIENT KILL TYPE normal") == 0
+    await node.catches_up_with(master)
+    assert await master.copies() == resyncs
     assert await node(f"REPLICAOF A {PORT}") == b"OK Already connected to specified master"
     await node("MULTI", "SLAVEOF NO ONE", "CONFIG REWRITE", "EXEC")
     assert b"replicaof" not in node.disk.read("redis.conf")
