@@ -47,7 +47,7 @@ def slow_disks(world: World, hosts: Sequence[str], fsync_s: float) -> Iterator[N
     before = [disk.options for disk in disks]
     world.note(f"each fsync of {', '.join(hosts)} takes {fsync_s} s")
     for disk in disks:
-        disk.options = replace(disk.options, fsync_s=(fsync_s, fsync_s), blocks=True)
+        disk.options = replace(disk.options, fsync_s=(fsync_s, fsync_s), stall=0.0, blocks=True)
     try:
         yield
     finally:

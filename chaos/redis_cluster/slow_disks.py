@@ -22,8 +22,8 @@ class SlowDisks:
     def __init__(self, world: World, run: Run, rounds: Sequence[str]) -> None:
         self.run = run
         self.names = rounds
-        self.rounds = Rounds(world, run.admin.cluster, run.admin.members)
-        self.slot = self.rounds.random.choice(list(TAGS))
+        self.slot = run.random.choice(list(TAGS))
+        self.rounds = Rounds(world, run.admin.cluster, run.admin.members, key=f"{{{TAGS[self.slot]}}}brief")
 
     async def play(self) -> None:
         """Raise Violated if a hung disk stops the shard."""

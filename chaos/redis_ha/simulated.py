@@ -206,6 +206,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     # With short timeouts, lost segments could cause a failover at any time, and an outage would have no known outcome.
     drawn = world.network.options
     world.network.options = replace(drawn, split=min(drawn.split, 0.02), loss=0.0 if shape.tuned else drawn.loss)
+    if shape.slow_disks:  # a replica that waits for its disk must find the stream in the kernel, as on a real machine
+        world.network.options = replace(world.network.options, window_bytes=256 * 1024)
     harness = SimulatedHarness(world, shape)
     await asyncio.sleep(0.5)  # the first INFO of a sentinel finds the replicas
     for name in harness.cluster.sentinels:

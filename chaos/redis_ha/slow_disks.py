@@ -2,11 +2,14 @@
 
 A run has a few rounds, and each begins in a stable group:
 
-    disks       one disk or all are slow, or stall.  Meanwhile a server may save a snapshot, or rewrite its log
+    disks       one disk or all are slow, or stall.  Meanwhile each server may save a snapshot, or rewrite its log
     pause       a server is frozen
     hung disk   one disk stalls until a write has been acknowledged again
 
 Each of them may cause a failover.  Redis Cluster has the same rounds.
+
+A replica saves only at the beginning of a round.  If it did so just after its promotion, the sentinels could replace it
+before any other server has copied it.  That does lose writes (docs/durability.md).
 """
 
 import asyncio
@@ -21,7 +24,8 @@ from chaos.slow_disks import disturb_disks, draw_duration_s, stalled_disks
 from simulation.world import World
 
 ROUNDS = ("disks", "disks", "disks", "pause", "hung disk")
-MAINTENANCE = ("none", "BGSAVE", "BGSAVE", "BGREWRITEAOF", "SAVE")
+MAINTENANCE = ("none", "none", "BGSAVE", "BGSAVE", "BGREWRITEAOF", "SAVE")
+RUSH_S = 0.15
 SETTLED_WITHIN_S = 120.0
 LONG_TIMEOUT_S = 600.0
 """Of a client that outwaits every fault.  Only such a client gets the replies that an old master has held back."""
@@ -32,12 +36,13 @@ def draw_rounds(world: World) -> tuple[str, ...]:
 
 
 class Rounds:
-    """The faults of the rounds.  `everyone` has all hosts, also those of sentinels."""
+    """The faults of the rounds.  `all_disks` are the hosts that share a disk, and `key` is one that nobody checks."""
 
-    def __init__(self, world: World, cluster: Cluster, everyone: Sequence[str]) -> None:
+    def __init__(self, world: World, cluster: Cluster, all_disks: Sequence[str], key: str) -> None:
         self.world = world
         self.cluster = cluster
-        self.everyone = everyone
+        self.all_disks = all_disks
+        self.key = key
         self.random = world.random("slow disks")
 
     async def play(self, name: str, master: str, replicas: list[str], serves: Callable[[], Awaitable[None]]) -> None:
@@ -50,20 +55,29 @@ class Rounds:
             self.world.resume(victim)
             return
 
-        maintenance = asyncio.create_task(self._maintain(victim))
-        await asyncio.sleep(self.random.choice((0, 0, 0.01, 0.1)))  # so that the fault may begin in the middle of it
+        master_delay_s = self.random.choice((0, self.random.uniform(0, 10)))
+        work = [self._rush(master), self._maintain(master, master_delay_s), *map(self._maintain, replicas)]
+        tasks = [asyncio.create_task(each) for each in work]
+        await asyncio.sleep(self.random.choice((0, 0.01, 0.02, 0.1)))  # so that the fault may begin in the middle of them
         if name == "disks":
-            await disturb_disks(self.world, self.random, victim, self.everyone)
+            await disturb_disks(self.world, self.random, victim, self.all_disks)
         else:
             with stalled_disks(self.world, [victim]):
                 await serves()
-        await cancel([maintenance])
+        await cancel(tasks)
 
-    async def _maintain(self, server: str) -> None:
-        """Send one of MAINTENANCE to `server`, at once or a little later."""
+    async def _rush(self, master: str) -> None:
+        """Write without a rest for a moment, so that an fsync is under way on each server."""
+        with suppress(*FAILURES):
+            async with asyncio.timeout(RUSH_S), self.cluster.connected(master) as client:
+                while True:
+                    await client.call("SET", self.key, "x", "PX", 50)
+
+    async def _maintain(self, server: str, delay_s: float = 0) -> None:
+        """Send one of MAINTENANCE to `server`, after a delay."""
         command = self.random.choice(MAINTENANCE)
         self.world.meet("operator", command, MAINTENANCE)
-        await asyncio.sleep(self.random.choice((0, self.random.uniform(0, 10))))
+        await asyncio.sleep(delay_s)
         if command != "none":
             self.world.note(f"operator: {command} on {server}")
             with suppress(*FAILURES):
@@ -76,7 +90,8 @@ class SlowDisks:
     def __init__(self, world: World, run: Run, rounds: Sequence[str]) -> None:
         self.run = run
         self.names = rounds
-        self.rounds = Rounds(world, run.cluster, run.cluster.servers + run.cluster.sentinels)
+        sentinels = run.cluster.sentinels if world.draw("sentinels share the disk", (True, False)) else []
+        self.rounds = Rounds(world, run.cluster, run.cluster.servers + sentinels, key="brief")
         run.writers[-1].timeout_s = LONG_TIMEOUT_S
 
     async def play(self) -> None:
