@@ -28,6 +28,11 @@ def test_redis_conf_has_comments_blank_lines_and_names_in_any_case():
     ]
 
 
+def test_a_comment_with_our_prefix_is_a_setting():
+    given = read_redis_conf("#miniredis-only: port 1\n# miniredis-only: port 2\n##miniredis-only: port 3\n")
+    assert [(each.name, *each.words) for each in given] == [("port", "1")]
+
+
 def test_an_include_counts_where_it_stands():
     files = {"conf.d/*": [("a", "port 1"), ("b", "include c")], "c": [("c", "port 3")]}
     given = read_redis_conf("port 0\ninclude conf.d/*\nport 9", "top", files.__getitem__)

@@ -33,6 +33,14 @@ def test_only_a_trim_that_leaves_a_gap_moves_the_greatest_deleted_id():
     assert data_of(replayed(redis)) == data_of(redis)
 
 
+def test_a_trim_with_acked_goes_on_behind_a_block_of_needed_entries():
+    """Redis 8.12 leaves 100 entries too.  8.8 stops after the first block, and leaves 140."""
+    redis = with_pending(150)
+    redis("XACK", "s", "g", *range(91, 151))
+    assert (redis.ask("XTRIM s MAXLEN 100 ACKED"), redis.ask("XLEN s")) == (50, 100)
+    assert data_of(replayed(redis)) == data_of(redis)
+
+
 def test_a_large_trim_is_logged_in_requests_of_bounded_size():
     redis = with_pending(LOGGED_IDS_MAX + 1)
     assert redis.ask("XTRIM s MAXLEN 0 DELREF") == LOGGED_IDS_MAX + 1

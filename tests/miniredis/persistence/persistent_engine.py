@@ -1,11 +1,14 @@
 """An engine that keeps its data on a simulated disk: to be killed, and started again from what the disk holds."""
 
 import asyncio
+import shlex
 from functools import partial
 from random import Random
 
 from miniredis.persistence.files import FilePersistence
 from miniredis.persistence.snapshotter import StepSnapshotter
+from miniredis.process.machine import Machine
+from serving.readers import read_redis_conf
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.miniredis.engine_fixtures import Redis
 from tests.waiting import eventually
@@ -81,3 +84,13 @@ async def started(disk, **settings):
 async def killed_and_started(server, **settings):
     server.disk.crash()
     return await started(server.disk, **settings)
+
+
+def as_arguments(text):
+    """Return the command line that has the settings of a redis.conf with this `text`."""
+    return " ".join(f"--{given.name} {shlex.join(given.words)}" for given in read_redis_conf(text))
+
+
+def rewrite_config(server, conf):
+    """Do what CONFIG REWRITE does in a real process.  `conf` is the path of a real file."""
+    Machine(server.engine.settings, str(conf), shut_down=lambda options: True).rewrite_config()

@@ -84,6 +84,10 @@ def test_config_rewrite_names_the_log_only_if_the_user_has(arguments, changes, l
     assert [line for line in settings.rewrite("").splitlines() if line and not line.startswith("#")] == lines
 
 
+def test_config_rewrite_removes_a_line_that_would_make_the_crash_log_a_lasting_one():
+    assert make_settings(DEFAULT).rewrite("appendonly yes\n# the end\n") == "# the end\n"
+
+
 async def test_config_rewrite_does_not_save_the_second_name_of_a_crash_log():
     """A later CONFIG SET appendonly yes moves the log, and a start with that line would not find it."""
     server = await start(new_disk(), "--dbfilename b.rdb")
@@ -231,6 +235,19 @@ async def test_a_backup_that_is_restored_after_a_shutdown_is_loaded(save):
     stop(server, save)
     server.disk.restore(backup)
     assert await value_at_a_start(server.disk) == "backed up"
+
+
+@pytest.mark.parametrize("takes_the_newest_away", [False, True])
+async def test_of_the_snapshots_that_one_run_sets_aside_the_first_and_the_newest_stay(takes_the_newest_away):
+    """A nightly `redis-cli --rdb dump.rdb` puts such files into the folder."""
+    server = await start(new_disk())
+    for night in range(1, 6):
+        if takes_the_newest_away and server.disk.exists("dump.rdb.unread-2"):
+            server.disk.unlink("dump.rdb.unread-2")
+        server.disk.restore({"dump.rdb": b"night %d" % night})
+        server("SAVE")
+    kept = {name: content for name, content in files(server.disk).items() if "unread" in name}
+    assert kept == {"dump.rdb.unread-1": b"night 1", "dump.rdb.unread-2": b"night 5"}
 
 
 async def test_the_log_is_loaded_if_its_snapshot_was_deleted():

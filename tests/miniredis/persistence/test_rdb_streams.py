@@ -111,6 +111,18 @@ def test_version_11_keeps_everything_that_xinfo_shows():
     assert redis.ask("XINFO STREAM copy FULL") == redis.ask("XINFO STREAM s FULL")
 
 
+def test_a_saved_group_has_not_read_more_entries_than_were_added():
+    """Redis 8.12 would refuse the whole file."""
+    redis = Redis()
+    for number in range(1, 6):
+        redis.ask(f"XADD s {number} a 1")
+    for line in ("XGROUP CREATE s g 0 ENTRIESREAD 5", "XTRIM s MAXLEN 1", "XSETID s 5-0 ENTRIESADDED 1"):
+        redis.ask(line)
+    values = redis.client.database.values
+    redis.ask("RESTORE copy 0", dump(values[b"s"]))
+    assert [values[key].groups[b"g"].entries_read for key in (b"s", b"copy")] == [5, 1]
+
+
 @pytest.mark.heavy
 def test_a_corrupt_payload_is_refused_or_gives_a_stream_that_works_and_can_be_saved():
     redis, random, outcomes = Redis(), Random(1), set()
