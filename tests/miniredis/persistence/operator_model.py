@@ -1,29 +1,53 @@
 """An operator who runs one server from a seed: writes, saves, backups, restores, settings, stops, kills and power cuts.
 
 The operator knows only the manual, and keeps the set of states that a start may show.  A *state* is the list `k`, to which
-each write adds its number.  Two things are checked:
+each write adds its number.  In many runs, the folder also has the log of a *neighbour*, which is another server.
+Four things are checked:
 
     each start shows a state of that set     an acknowledged write is lost only where the operator has ordered that
     a recipe of the manual gives the backup  and nothing else
+    the neighbour's log stays as it is       whether that server is running or stopped
+    CONFIG REWRITE changes only the file     the running server stays the same
 """
 
 from contextlib import suppress
 from random import Random
+from typing import NamedTuple
 
 from miniredis.persistence.child import snapshot_bytes
 from miniredis.persistence.snapshotter import Progress
+from miniredis.persistence.starting import LoadFailed
 from miniredis.process.host import ShutdownOptions
 from simulation.disk import Struck
-from tests.miniredis.persistence.persistent_engine import Server, new_disk, started
+from tests.miniredis.persistence.persistent_engine import Server, as_arguments, new_disk, rewrite_config, started
 from tests.waiting import eventually
 
 DUMP = "dump.rdb"
 LOGS = "appendonlydir"
-MANIFEST = f"{LOGS}/appendonly.aof.manifest"
 LAX = "stop-writes-on-bgsave-error"
 CHOICES = {"appendonly": ("yes", "no"), "save": ("", "1 1", "3600 1"), LAX: ("yes", "no")}
 SHUTDOWNS = {"SHUTDOWN": None, "SHUTDOWN SAVE": True, "SHUTDOWN NOSAVE": False}
 RETRY_MS = 6000
+
+
+class Sharing(NamedTuple):
+    """Who uses the folder."""
+
+    dbfilename: str  # of the operator's server
+    neighbour: str | None = None  # the arguments of the other server
+
+
+ALONE = Sharing(DUMP)
+SHARINGS = (
+    Sharing("b.rdb"),
+    Sharing("b.rdb", neighbour=""),
+    Sharing("b.rdb", neighbour="--dbfilename n.rdb"),
+    Sharing("b.rdb", neighbour="--dbfilename n.rdb --appendonly yes"),
+    Sharing("b.rdb", neighbour="--dbfilename n.rdb --appendonly yes --save ''"),
+    Sharing(DUMP, neighbour="--dbfilename n.rdb"),
+    Sharing(DUMP, neighbour="--dbfilename n.rdb --appendonly yes"),
+    Sharing(DUMP, neighbour="--dbfilename n.rdb --appendonly yes --save ''"),
+)
 
 
 class Violation(AssertionError):
@@ -32,11 +56,6 @@ class Violation(AssertionError):
 
 def has_save_points(settings):
     return settings.get("save") != ""
-
-
-def has_log(settings):
-    """Return whether a start with these settings logs its writes."""
-    return settings["appendonly"] == "yes" if "appendonly" in settings else has_save_points(settings)
 
 
 def as_file(settings):
@@ -54,13 +73,56 @@ async def state_in(snapshot):
     return state_of(await started(disk))
 
 
+def log_files(disk):
+    return {f"{LOGS}/{name}" for name in disk.listdir(LOGS)} if disk.exists(LOGS) else set()
+
+
+class Neighbour:
+    """The other server in the folder, if there is one.  It writes its log once.  Later it only claims it, or does not."""
+
+    def __init__(self, disk):
+        self.disk = disk
+        self.files = {}  # the content of each file of its log
+        self.claim = None  # the name that it claims while it runs
+        self.is_running = False
+        self.asks_for_log = False
+        self.has_save_points = False
+
+    async def write_log(self, arguments):
+        server = await started(self.disk, arguments=arguments)
+        server.ask("RPUSH k 9999")
+        server.persistence.keep_now()
+        self.disk.fsync_dir(LOGS)
+        self.disk.fsync_dir(".")
+        self.disk.crash()
+        self.files = {path: self.disk.read(path) for path in log_files(self.disk)}
+        self.claim = server.persistence.folder.claim
+        self.asks_for_log = server.engine.settings.is_given("appendonly")
+        self.has_save_points = bool(server.engine.settings.save)
+
+    def has_claimed(self, name):
+        return self.is_running and name == self.claim
+
+    def is_unchanged(self):
+        return all(self.disk.exists(path) and self.disk.read(path) == content for path, content in self.files.items())
+
+    def has_known_log(self):
+        """Return whether another server can tell whose log this is: by the claim, or by the snapshot that its note names."""
+        return self.is_running or self.has_save_points
+
+
 class Operator:
-    def __init__(self, seed):
+    """One run.  `conf` is the path of a real file, which serves as redis.conf."""
+
+    def __init__(self, seed, conf):
         self.random = Random(seed)
         self.disk = new_disk(seed)
-        self.story = [f"seed {seed}"]
-        self.in_file = {}  # the settings that the operator has put into redis.conf
-        self.file = ""  # its text, which CONFIG REWRITE may have written
+        self.sharing = ALONE if seed % 10 < 5 else self.random.choice(SHARINGS)
+        self.dbfilename = self.sharing.dbfilename
+        self.neighbour = Neighbour(self.disk)
+        self.story = [f"seed {seed}: {self.sharing}"]
+        self.conf = conf
+        self.write_file({})
         self.writes = 0
         self.backups = []
         self.copied = None  # the last snapshot that the operator has put into the folder
@@ -77,25 +139,49 @@ class Operator:
             self.config_set: 3, self.config_rewrite: 1, self.fill_disk: 1, self.free_disk: 2,
             self.restart: 6,
         }  # fmt: skip
+        if self.sharing != ALONE:  # the name of a log depends on the settings, so they change more often
+            actions |= {self.config_set: 6, self.config_rewrite: 6}
+        if self.sharing.neighbour is not None:
+            await self.neighbour.write_log(self.sharing.neighbour)
+            actions[self.start_or_stop_neighbour] = 2
+
         await self.start()
-        for action in self.random.choices(list(actions), list(actions.values()), k=steps):
+        chosen = self.random.choices(list(actions), list(actions.values()), k=steps)
+        for action in [*chosen, self.restart]:
             await action()
-        await self.restart()
+            if not self.neighbour.is_unchanged():
+                raise self.violation("the neighbour's log has changed")
 
     def tell(self, text):
         self.story.append(text)
 
+    def violation(self, text):
+        return Violation("\n".join([text, *self.story]))
+
     def expect(self, states, what):
         shown = state_of(self.server)
         if shown not in states:
-            raise Violation(
-                "\n".join([f"{what}: the start shows {shown}, and not one of {sorted(states)}", *self.story])
-            )
+            raise self.violation(f"{what}: the start shows {shown}, and not one of {sorted(states)}")
 
     # -- what the operator knows ----------------------------------------------------------------------------------
 
     def dump(self):
-        return self.disk.read(DUMP) if self.disk.exists(DUMP) else None
+        return self.disk.read(self.dbfilename) if self.disk.exists(self.dbfilename) else None
+
+    def own_log_files(self):
+        return sorted(log_files(self.disk) - set(self.neighbour.files))
+
+    def file_wants_crash_log(self):
+        return "appendonly" not in self.in_file and (has_save_points(self.in_file) or self.file_was_saved_with_log)
+
+    def may_ask_for_log(self):
+        """Return whether the manual lets the running server ask for a log.
+
+        Two servers that ask for a log of the same name share it, as in Redis.  That is prevented only if this server has
+        begun under the second name, and knows that the usual one is the neighbour's.
+        """
+        has_second_name = self.server.persistence.folder.claim != self.neighbour.claim
+        return not self.neighbour.asks_for_log or (has_second_name and self.neighbour.has_known_log())
 
     async def state_in_dump(self):
         return await state_in(self.dump()) if self.dump() else ()
@@ -140,6 +226,8 @@ class Operator:
             self.saved()
 
     async def begin_child(self):
+        if self.neighbour.asks_for_log and not self.log_is_on:  # BGREWRITEAOF would ask for a log of the same name
+            return
         command = self.random.choice(("BGSAVE", "BGSAVE", "BGREWRITEAOF"))
         self.ask(command)
         self.has_lasting_log |= command == "BGREWRITEAOF" and not self.log_is_on
@@ -163,6 +251,8 @@ class Operator:
         self.set({name: self.random.choice(CHOICES[name]) for name in names})
 
     def set(self, changes):
+        if changes.get("appendonly") == "yes" and not self.may_ask_for_log():
+            return
         if self.ask("CONFIG", "SET", *[word for pair in changes.items() for word in pair]) != "OK":
             return
         self.settings |= changes
@@ -175,9 +265,22 @@ class Operator:
             self.log_is_trusted = False
 
     async def config_rewrite(self):
-        self.tell("CONFIG REWRITE")
-        self.file = self.server.engine.settings.rewrite(self.file)
+        before = self.server_settings()
+        rewrite_config(self.server, self.conf)
+        self.tell(f"CONFIG REWRITE -> {self.conf.read_text()!r}")
+        if self.server_settings() != before:
+            raise self.violation("CONFIG REWRITE has changed the running server")
         self.in_file = dict(self.settings)
+        self.file_was_saved_with_log = self.log_is_on
+
+    def server_settings(self):
+        """Return the settings that decide on the files, and for each whether it counts as given."""
+        settings = self.server.engine.settings
+        return [(settings.text(name), settings.is_given(name)) for name in (*CHOICES, "appendfilename")]
+
+    async def start_or_stop_neighbour(self):
+        self.neighbour.is_running = not self.neighbour.is_running
+        self.tell("the neighbour starts" if self.neighbour.is_running else "the neighbour stops")
 
     async def fill_disk(self):
         self.tell("the disk fills up")
@@ -204,7 +307,7 @@ class Operator:
             self.expect({await state_in(self.dump())}, "a backup lacks writes")
 
     async def download_into_folder(self):
-        self.tell("redis-cli --rdb dump.rdb")
+        self.tell(f"redis-cli --rdb {self.dbfilename}")
         self.backups.append(b"".join(snapshot_bytes(self.server.engine, Progress())))
         await self.put_into_folder(self.backups[-1])
 
@@ -213,12 +316,12 @@ class Operator:
         if not self.backups:
             return None
         backup = self.random.choice(self.backups)
-        self.tell(f"cp backup.rdb dump.rdb, which has {await state_in(backup)}")
+        self.tell(f"cp backup.rdb {self.dbfilename}, which has {await state_in(backup)}")
         return await self.put_into_folder(backup)
 
     async def put_into_folder(self, snapshot):
         self.disk.fsync_dir(".")
-        self.disk.restore({DUMP: snapshot})
+        self.disk.restore({self.dbfilename: snapshot})
         self.copied = snapshot
         state = await state_in(snapshot)
         self.allowed.add(state)  # until the next durable write
@@ -231,9 +334,9 @@ class Operator:
         has_only_snapshot = await self.end() and not self.has_lasting_log
         backup = await self.copy_into_folder()
         if not has_only_snapshot:
-            self.tell(f"mv {LOGS} elsewhere")
-            for name in self.disk.listdir(LOGS) if self.disk.exists(LOGS) else ():
-                self.disk.unlink(f"{LOGS}/{name}")
+            self.tell("the log is moved away")
+            for path in self.own_log_files():
+                self.disk.unlink(path)
                 self.disk.fsync_dir(LOGS)
             self.has_lasting_log = False
         await self.start_restored(backup)
@@ -266,11 +369,18 @@ class Operator:
         await self.start()
 
     def edit_file(self):
+        settings = {}
         for name, choices in CHOICES.items():
-            self.in_file.pop(name, None)
             if self.random.random() < 0.35:
-                self.in_file[name] = self.random.choice(choices)
-        self.file = as_file(self.in_file)
+                settings[name] = self.random.choice(choices)
+        if self.neighbour.asks_for_log and settings.get("appendonly") == "yes":  # see `may_ask_for_log`
+            del settings["appendonly"]
+        self.write_file(settings)
+
+    def write_file(self, settings):
+        self.in_file = settings  # what the operator has put into redis.conf, by hand or by CONFIG REWRITE
+        self.file_was_saved_with_log = False  # CONFIG REWRITE has written it while the log was on
+        self.conf.write_text(as_file({"dbfilename": self.dbfilename} | settings))
 
     async def end(self):
         """End the server in any way.  Return whether a shutdown has saved, or has dropped the unsaved writes."""
@@ -323,7 +433,7 @@ class Operator:
         await self.launch()
 
         self.settings = dict(self.in_file)
-        self.log_is_on = has_log(self.settings)
+        self.log_is_on = self.in_file.get("appendonly") == "yes" or self.file_wants_crash_log()
         self.log_is_trusted = True
         self.has_lasting_log |= self.settings.get("appendonly") == "yes"
         self.has_lasting_log |= not self.log_is_on and self.disk.exists(LOGS)  # such a server deletes no log
@@ -331,17 +441,25 @@ class Operator:
         self.expect(self.allowed, what)
 
     async def launch(self):
-        words = [line.split(maxsplit=1) for line in self.file.splitlines() if line and not line.startswith("#")]
-        server = Server(self.disk, arguments=" ".join(f"--{name} {value}" for name, value in words))
+        server = Server(self.disk, arguments=as_arguments(self.conf.read_text()))
+        folder = server.engine.data_folder
+        folder.is_claimed_by_another = self.neighbour.has_claimed
+        folder.claim = lambda name: not self.neighbour.has_claimed(name)
         server.advance(RETRY_MS * len(self.story))  # each start comes later, so its snapshots have other bytes
-        await server.persistence.start()
+        try:
+            await server.persistence.start()
+        except LoadFailed as error:
+            raise self.violation(f"the start is refused: {error}") from error
         self.server = server
 
     async def allow_what_settings_order(self):
         """Add the states that the manual's table gives for a start that does not read the last log."""
         asks_for_log = self.in_file.get("appendonly") == "yes"
-        keeps_nothing = not asks_for_log and not has_save_points(self.in_file)
-        log_names_no_snapshot = self.disk.exists(MANIFEST) and b"#" not in self.disk.read(MANIFEST)
+        keeps_nothing = not asks_for_log and not has_save_points(self.in_file) and not self.file_wants_crash_log()
+        manifests = [path for path in self.own_log_files() if path.endswith(".manifest") and "temp-" not in path]
+        log_names_no_snapshot = bool(manifests) and b"#" not in self.disk.read(
+            manifests[0]
+        )  # the usual name comes first
         if keeps_nothing or (log_names_no_snapshot and not asks_for_log):
             self.allowed |= {await self.state_in_dump(), *self.passed_over}
         if log_names_no_snapshot and asks_for_log and not self.is_logging_there():
@@ -354,5 +472,5 @@ class Operator:
 
     async def state_in_log(self):
         disk = new_disk()
-        disk.restore({f"{LOGS}/{name}": self.disk.read(f"{LOGS}/{name}") for name in self.disk.listdir(LOGS)})
-        return state_of(await started(disk, appendonly=True, arguments="--appendonly yes"))
+        disk.restore({path: self.disk.read(path) for path in self.own_log_files()})
+        return state_of(await started(disk, arguments=f"--appendonly yes --dbfilename {self.dbfilename}"))

@@ -6,7 +6,9 @@ import pytest
 
 from chaos.planted import Change
 from miniredis.persistence.files import FilePersistence
+from miniredis.persistence.moving import Mover
 from miniredis.persistence.pairing import Pairing
+from miniredis.process.machine import Machine
 from tests.effort import THOROUGH
 from tests.miniredis.persistence.operator_model import Operator, Violation
 
@@ -29,9 +31,16 @@ BUGS = {
         FilePersistence._note_writes, "self._pairing.note_write()",
         "self._pairing.note_write()\nself.state.save_scheduled |= self._pairing._has_unread_snapshot()"),
     "an old log undoes a restore": Change(Pairing._set_old_logs_aside, "log.set_aside()", "pass"),
+    "CONFIG REWRITE makes the crash log a lasting one": Change(
+        Machine.rewrite_config, "text += KEEP_CRASH_LOG", 'self.settings.set({"appendonly": "yes"})'),
+    "CONFIG REWRITE saves a crash log as appendonly yes": Change(
+        Machine.rewrite_config, "text += KEEP_CRASH_LOG", r'text += "appendonly yes\n"'),
+    "CONFIG REWRITE forgets the crash log": Change(Machine.rewrite_config, "text += KEEP_CRASH_LOG", "pass"),
+    "the saved file leads to the neighbour's log": Change(
+        Mover.take_usual_name, "pairing.names.make_usual(old_folder.prefix)", "pass"),
 }
 # fmt: on
-FIRST_SEEDS = dict(zip(BUGS, (162, 72, 0, 4, 11), strict=True))
+FIRST_SEEDS = dict(zip(BUGS, (162, 72, 0, 4, 11, 5, 36, 77, 8), strict=True))
 """A seed that catches each bug.  After a change of the operator, the search goes on from there."""
 
 
@@ -42,15 +51,15 @@ def quiet(caplog):
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, 50))
-async def test_only_an_order_loses_a_write_and_a_restore_gives_the_backup(first):
+async def test_only_an_order_loses_a_write_and_a_restore_gives_the_backup(tmp_path, first):
     for seed in range(first, first + 50):
-        operator = Operator(seed)
+        operator = Operator(seed, tmp_path / "redis.conf")
         await operator.play(STEPS)
         assert len(operator.story) > STEPS / 2
 
 
 @pytest.mark.parametrize("bug", BUGS)
-async def test_the_operator_notices_a_planted_bug(bug):
+async def test_the_operator_notices_a_planted_bug(tmp_path, bug):
     with BUGS[bug].applied(), pytest.raises(Violation):
         for seed in range(FIRST_SEEDS[bug], 2000):
-            await Operator(seed).play(STEPS)
+            await Operator(seed, tmp_path / "redis.conf").play(STEPS)
