@@ -41,7 +41,10 @@ def masked(words: Sequence[bytes], reply: bytes) -> bytes:
 
 
 def requests(random: Random, *, on_copies: bool = True) -> Iterator[list[bytes]]:
-    """Yield requests for ids near the newest.  Without `on_copies`, all of them change the streams themselves."""
+    """Yield requests for ids near the newest.
+
+    Without `on_copies`, they do not avoid the bugs of Redis 8.8, and all of them change the streams themselves.
+    """
     pick = random.choice
     yield [b"COMMAND", b"INFO", b"XDELEX", b"XACKDEL"]
     yield [b"SET", b"text", b"1"]
@@ -56,6 +59,8 @@ def requests(random: Random, *, on_copies: bool = True) -> Iterator[list[bytes]]
 
         newest += 1
         request = pick([_deleting, _trimming, _claiming])(random, key, newest)
+        if on_copies:
+            _avoid_early_stop(request)
         if random.random() < 0.1:
             _spoil(random, request)
         if on_copies and _breaks_replicas(request):
@@ -65,6 +70,16 @@ def requests(random: Random, *, on_copies: bool = True) -> Iterator[list[bytes]]
         else:
             yield from pick([*[[request]] * 12, *everyday_8.other_ways(random, key, request, RULES)])
         yield pick([[b"XRANGE", key, b"-", b"+"], [b"XPENDING", key, pick(GROUPS), b"-", b"+", b"99"]])
+
+
+def _avoid_early_stop(request: list[bytes]) -> None:
+    """Let a trim with ACKED and MAXLEN ask for the length 0.  With any other, a bug of Redis 8.8 may end it early."""
+    words = [word.upper() for word in request]
+    if b"ACKED" in words and b"MAXLEN" in words:
+        length_at = words.index(b"MAXLEN") + 1
+        if words[length_at] in (b"=", b"~"):
+            length_at += 1
+        request[length_at] = b"0"
 
 
 def _spoil(random: Random, request: list[bytes]) -> None:
