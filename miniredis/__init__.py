@@ -3,7 +3,7 @@
 learn/1-redis.md explains it, and docs/miniredis.md is the reference.  The process begins in main.py.
 """
 
-REDIS_VERSION = "8.2.0"
+REDIS_VERSION = "8.2.13"
 """The version of Redis that HELLO and INFO report, unless `redis-version` chooses another.
 
 Clients would expect more of a later one, such as atomic slot migration.  No stored format depends on this number.

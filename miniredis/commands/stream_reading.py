@@ -95,10 +95,13 @@ def _parse(session: Session, name: str, words: tuple[bytes, ...]) -> Reading:
     if not rest:
         raise SyntaxFault
     if len(rest) % 2:
-        sign = "$" if name == "xread" else ">"
-        raise RedisError(
-            f"ERR Unbalanced '{name}' list of streams: for each stream key an ID or '{sign}' must be specified."
-        )
+        if name != "xread":
+            choices = "an ID or '>'"
+        elif session.engine.is_at_least_8:
+            choices = "an ID, '+', or '$'"
+        else:
+            choices = "an ID or '$'"
+        raise RedisError(f"ERR Unbalanced '{name}' list of streams: for each stream key {choices} must be specified.")
     key_count = len(rest) // 2
     reading.keys = rest[:key_count]
     reading.id_texts = rest[key_count:]

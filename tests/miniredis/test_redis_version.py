@@ -1,4 +1,4 @@
-"""The version that clients are told, and the small additions of Redis 7.4, which work with every version."""
+"""The version that clients are told, the answers that depend on it, and the small additions of Redis 7.4."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from tests.miniredis.engine_fixtures import NOTHING, Redis
 
 
 @pytest.mark.parametrize(
-    ("settings", "number"), [({}, "8.2.0"), ({"redis_version": "7.4"}, "7.4.7"), ({"redis_version": "7.2"}, "7.2.4")]
+    ("settings", "number"), [({}, "8.2.13"), ({"redis_version": "7.4"}, "7.4.7"), ({"redis_version": "7.2"}, "7.2.4")]
 )
 def test_hello_info_and_scripts_report_the_same_version(settings, number):
     redis = Redis(**settings)
@@ -15,6 +15,62 @@ def test_hello_info_and_scripts_report_the_same_version(settings, number):
     info = redis.ask("INFO")
     assert f"redis_version:{number}\r" in info
     assert ("subexpiry" in info) == ("expired_subkeys" in info) == (number != "7.2.4")
+
+
+NO_INTEGER = "ERR value is not an integer or out of range"
+SYNTAX = "ERR syntax error"
+WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value"
+
+
+@pytest.mark.parametrize(
+    ("line", "in_7_2", "later"),
+    [
+        ("BITCOUNT missing a b", 0, NO_INTEGER),
+        ("BITCOUNT missing 0", 0, SYNTAX),
+        ("BITCOUNT missing 0 1 x", 0, SYNTAX),
+        ("BITCOUNT missing 0 1 BIT", 0, 0),
+        ("BITCOUNT text -1 -2 x", 0, SYNTAX),
+        ("BITCOUNT list a b", WRONG_TYPE, NO_INTEGER),
+        ("BITPOS missing 0 a b", 0, NO_INTEGER),
+        ("BITPOS missing 0 0 b x", 0, SYNTAX),
+        ("BITPOS missing 1 0 1 BIT x", -1, SYNTAX),
+        ("BITPOS missing 1 0 1 BIT", -1, -1),
+        ("BITPOS list 0 a", WRONG_TYPE, NO_INTEGER),
+    ],
+)
+def test_a_range_of_bits_is_checked_before_the_key_from_7_4_on(line, in_7_2, later):
+    """The answers are those of Redis 7.2.4, 7.4.7 and 8.8.0, as in the next three tests."""
+    for version, answer in {"7.2": in_7_2, "7.4": later, "8.2": later}.items():
+        redis = Redis(redis_version=version)
+        redis.ask("SET text foobar")
+        redis.ask("RPUSH list a")
+        assert redis.ask(line) == answer
+
+
+@pytest.mark.parametrize(
+    ("version", "choices"), [("7.2", "an ID or '$'"), ("7.4", "an ID or '$'"), ("8.2", "an ID, '+', or '$'")]
+)
+def test_the_error_for_a_missing_id_names_the_plus_from_8_on(version, choices):
+    redis = Redis(redis_version=version)
+    assert redis.ask("XREAD STREAMS a b 0").endswith(f"key {choices} must be specified.")
+    assert redis.ask("XREADGROUP GROUP g c STREAMS a b 0").endswith("key an ID or '>' must be specified.")
+
+
+def test_waitaof_in_a_script_answers_at_once_from_7_4_on():
+    program = "return redis.call('waitaof', 0, 1, 0)"
+    for version in ("7.4", "8.2"):
+        redis = Redis(redis_version=version)
+        assert redis.ask("EVAL", program, "0") == [0, 0]
+        assert "blocked_clients:0" in redis.ask("INFO clients")
+    assert "not allowed from script" in Redis(redis_version="7.2").ask("EVAL", program, "0")
+
+
+@pytest.mark.parametrize("words", ["'get'", "'get', 'a', 'b'", "'config'", "'config', 'get'"])
+def test_acl_check_cmd_counts_the_arguments_from_8_on(words):
+    program = f"return redis.acl_check_cmd({words})"
+    assert Redis().ask("EVAL", program, "0").startswith("ERR Wrong number of args for redis.acl_check_cmd()")
+    for version in ("7.2", "7.4"):
+        assert Redis(redis_version=version).ask("EVAL", program, "0") == 1
 
 
 def test_a_payload_has_the_format_of_redis_7_0_although_8_2_is_reported():

@@ -76,6 +76,13 @@ def needs_7_4(chapter: ModuleType) -> bool:
     return hasattr(chapter, "NEEDS_7_4")
 
 
+def version_for(chapter: ModuleType) -> str:
+    """Return the `redis-version` with which our server answers like the real one of `chapter`."""
+    if hasattr(chapter, "NEEDS_8"):
+        return "8.2"
+    return "7.4" if needs_7_4(chapter) else "7.2"
+
+
 def is_after_7_2(chapter: ModuleType) -> bool:
     return needs_7_4(chapter) or hasattr(chapter, "NEEDS_8")
 
@@ -86,7 +93,7 @@ class Ours:
     def __init__(self, chapter: ModuleType) -> None:
         self.pushes = hasattr(chapter, "PUSHES")  # as in RawClient
         self.unread = b""
-        self.redis = Redis(enable_debug_command="yes", redis_version="7.4" if is_after_7_2(chapter) else "7.2")
+        self.redis = Redis(enable_debug_command="yes", redis_version=version_for(chapter))
         self.redis.engine.clock = SystemClock()
 
     def call(self, *words: bytes) -> bytes:

@@ -8,7 +8,7 @@ WRONG_PASSWORD = b"-WRONGPASS invalid username-password pair or user is disabled
 def test_hello_without_arguments_describes_the_server():
     redis = Redis()
     assert redis("HELLO") == (
-        b"*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.2.0\r\n$5\r\nproto\r\n:2\r\n$2\r\nid\r\n:1\r\n"
+        b"*14\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$6\r\n8.2.13\r\n$5\r\nproto\r\n:2\r\n$2\r\nid\r\n:1\r\n"
         b"$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
     )
 
