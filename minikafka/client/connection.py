@@ -24,7 +24,7 @@ from minikafka.wire.types import NEVER, Struct
 if TYPE_CHECKING:
     from serving.open_connections import OpenConnections
 
-SOFTWARE = ("mini-kafka", "0.18.0")
+SOFTWARE = ("mini-kafka", "0.19.0")
 """What the client announces.  The version is not looked up, so that a simulation sends the same bytes everywhere."""
 HELLO_VERSION = 3
 """The version of our ApiVersions request.  Every broker since 2.4 knows it."""

@@ -72,7 +72,6 @@ class QueueProxy(Queue):
         self.outbox.settle(entry.channel, "reject", entry.number)
 
     def requeue(self, entries: Iterable[Any], *, channel_closed: bool = False, nacked: bool = False) -> None:
-        # 0.17.0 takes "nack" for "requeue".  The two differ only from RabbitMQ 4.3 on, which that release cannot follow.
         outcome = "nack" if nacked else "requeue"
         if channel_closed:
             outcome = "lost"

@@ -4,7 +4,10 @@ They were made by `python -P tests/released/clusters.py FOLDER [SERVER...]`, wit
 All nodes were killed in the end.  An archive has the folder `data`, and in that a folder for each node.
 redis-cluster.tar.xz has sentinels.  The Redis Cluster is in redis-resharded-cluster.tar.xz, from b0b47ef8 on.
 From 332a93bf on, rabbit-cluster.tar.xz has a message with the header BCC.
-rabbit-letters-cluster.tar.xz has dead letters that wait for a node.  It begins with the first release after 332a93bf.
+From f5e83d1e on, there are these archives too:
+
+    rabbit-letters-cluster.tar.xz   dead letters that wait for a node
+    rabbit-4.4-cluster.tar.xz       the strict priorities and the two counts of RabbitMQ 4.4
 """
 
 import json
@@ -37,6 +40,7 @@ from tests.released.stores import (
     write_priorities,
     write_rabbit,
     write_redis,
+    write_returned,
 )
 from tests.resharding import begin_move, finish_move
 from tests.waiting import until
@@ -191,6 +195,16 @@ def write_rabbit_4_2_cluster(folder):
     remove_secret_and_logs(folder)
 
 
+def write_rabbit_4_4_cluster(folder):
+    """The queue "snapshot" is in a snapshot, and "tail" only in the log."""
+    for queue, options in {"snapshot": ["--cluster-snapshot-after", "1000"], "tail": []}.items():
+        with Cluster(folder, options=["--rabbitmq_version", "4.4", *options]) as cluster:
+            write_returned(cluster.ports["rabbit-1"], queue)
+            for _ in range(10):  # so that a snapshot is due
+                write_priorities(cluster.ports["rabbit-1"], "filler")
+    remove_secret_and_logs(folder)
+
+
 LETTERS = [b"taken", b"in the snapshot", b"in the log"]
 
 
@@ -302,6 +316,7 @@ CLUSTERS = {
     "redis-resharded": write_resharded_cluster,
     "rabbit": write_rabbit_cluster,
     "rabbit-4.2": write_rabbit_4_2_cluster,
+    "rabbit-4.4": write_rabbit_4_4_cluster,
     "rabbit-letters": write_rabbit_letters_cluster,
     "kafka": write_kafka_cluster,
 }

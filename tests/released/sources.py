@@ -28,6 +28,7 @@ COMMITS = {
     "0.15.0": "7e595de8",
     "0.16.0": "e4d1027c",
     "0.17.0": "332a93bf",
+    "0.18.0": "f5e83d1e",
 }
 """All releases, the oldest first.  The folders of each must open whole."""
 

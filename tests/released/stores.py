@@ -12,8 +12,10 @@ From 332a93bf on, there are these archives too:
     *-fsync-failed.tar.xz  a killed store, and the empty file of a failed fsync.  This module has added that file
     up-named.tar.xz        the folder of a lab whose mini.toml names a server
 
+From f5e83d1e on, rabbit-4.4.tar.xz has run as RabbitMQ 4.4, which has strict priorities and counts nacks apart.
+
 miniredis_note_2.tar.xz is from f438c4cac, where a manifest's note got the line `outranks`.  Its crash log has writes from
-after a backup was copied over dump.rdb.  Later releases record that as redis-outranked.tar.xz.
+after a backup was copied over dump.rdb.  From f5e83d1e on, redis-outranked.tar.xz has the same.
 
 clusters.py explains the archives of clusters.  From 9f6d6358 on, a node of kvstore stores the path of its temporary folder,
 so it opens as a copy.
@@ -255,6 +257,29 @@ def read_priorities(port, queue):
 
 PRIORITIES_DELIVERED = [9, 5, 0, 7, 1]
 
+
+def write_returned(port, queue):
+    """Fill a quorum queue as `write_priorities` does.  Then nack its first message twice, and reject it once."""
+    write_priorities(port, queue)
+    channel = guest_channel(port)
+    with channel.connection:
+        for give_back in channel.basic_nack, channel.basic_nack, channel.basic_reject:
+            give_back(channel.basic_get(queue)[0].delivery_tag, requeue=True)
+        channel.confirm_delivery()
+        channel.basic_publish("", queue, "3", pika.BasicProperties(priority=3))  # its confirm shows that all is durable
+
+
+def read_returned(port, queue):
+    """Return the bodies of all messages, and the headers of the first."""
+    channel = guest_channel(port)
+    with channel.connection:
+        _, properties, first = channel.basic_get(queue)
+        others = iter(lambda: channel.basic_get(queue)[2], None)
+        return b"".join([first, *others]), properties.headers
+
+
+RETURNED_IN_4_4 = b"975310", {"x-delivery-count": 1, "x-acquired-count": 3}
+
 SHARDS = {"shard-c": "3", "deleted": "1", "shard-a": "2", "shard-b": "2"}  # the weights, in the order of binding
 HASHED_KEYS = [f"key {number}" for number in range(30)]
 
@@ -446,6 +471,10 @@ def write_rabbit_variants(into):
         write_priorities(server.port, "jobs")
         server.kill()
         pack(server.folder, into / "rabbit-4.2.tar.xz")
+    with Rabbit({"rabbitmq_version": "4.4"}) as server:
+        write_returned(server.port, "jobs")
+        server.kill()
+        pack(server.folder, into / "rabbit-4.4.tar.xz")
     with Rabbit() as server:
         write_hashed(server.port)
         write_blind_copy(server.port)

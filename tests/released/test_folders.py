@@ -18,6 +18,7 @@ from tests.released.stores import (
     FSYNC_FAILED,
     IN_REDIS,
     PRIORITIES_DELIVERED,
+    RETURNED_IN_4_4,
     STORES,
     check_blind_copy,
     default_redis_in,
@@ -28,6 +29,7 @@ from tests.released.stores import (
     read_hashed,
     read_priorities,
     read_redis,
+    read_returned,
 )
 
 
@@ -85,9 +87,11 @@ def test_a_crash_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release,
 
 
 @pytest.mark.slow
-def test_a_crash_log_is_loaded_beside_a_snapshot_that_it_outranks(tmp_path):
-    archive = Path(__file__).with_name("miniredis_note_2.tar.xz")
-    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", tmp_path], check=True)
+@pytest.mark.parametrize(
+    "archive", ["miniredis_note_2.tar.xz", *(f"folders_{each}/redis-outranked.tar.xz" for each in since("0.18.0"))]
+)
+def test_a_crash_log_is_loaded_beside_a_snapshot_that_it_outranks(archive, tmp_path):
+    subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parent / archive, "-C", tmp_path], check=True)
     for _ in range(2):
         with default_redis_in(tmp_path) as port, redis.Redis(port=port) as client:
             assert (read_redis(port), client.get("backup")) == (IN_REDIS, None)
@@ -134,6 +138,14 @@ def test_a_rabbit_that_ran_as_4_2_keeps_its_priorities(release, version, tmp_pat
     unpack(release, "rabbit-4.2", tmp_path)
     with Rabbit({"dir": tmp_path / "data", "rabbitmq_version": version}) as server:
         assert read_priorities(server.port, "jobs") == PRIORITIES_DELIVERED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.18.0"))
+def test_a_rabbit_that_ran_as_4_4_keeps_its_priorities_and_both_counts(release, tmp_path):
+    unpack(release, "rabbit-4.4", tmp_path)
+    with Rabbit({"dir": tmp_path / "data", "rabbitmq_version": "4.4"}) as server:
+        assert read_returned(server.port, "jobs") == RETURNED_IN_4_4
 
 
 @pytest.mark.slow

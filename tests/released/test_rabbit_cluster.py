@@ -14,11 +14,13 @@ from tests.released.sources import since
 from tests.released.stores import (
     IN_RABBIT,
     PRIORITIES_DELIVERED,
+    RETURNED_IN_4_4,
     channel_of,
     check_blind_copy,
     guest_channel,
     read_priorities,
     read_rabbit,
+    read_returned,
 )
 from tests.released.test_folders import unpack
 from tooling.processes.rabbit_cluster import Cluster
@@ -57,7 +59,7 @@ def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "archive",
-    ["minirabbit_cluster_8.tar.xz", *(f"folders_{each}/rabbit-letters-cluster.tar.xz" for each in since("0.17.0")[1:])],
+    ["minirabbit_cluster_8.tar.xz", *(f"folders_{each}/rabbit-letters-cluster.tar.xz" for each in since("0.18.0"))],
 )
 def test_the_dead_letters_that_waited_for_a_node_reach_it_once(archive, tmp_path):
     subprocess.run(["tar", "--no-same-owner", "-xf", Path(__file__).parent / archive], cwd=tmp_path, check=True)
@@ -73,3 +75,12 @@ def test_a_cluster_that_ran_as_4_2_keeps_its_priorities(release, tmp_path):
     with Cluster(tmp_path / "data", options=["--rabbitmq_version", "4.2"]) as cluster:
         for queue in ("snapshot", "tail"):
             assert read_priorities(cluster.ports["rabbit-2"], queue) == PRIORITIES_DELIVERED
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", since("0.18.0"))
+def test_a_cluster_that_ran_as_4_4_keeps_its_priorities_and_both_counts(release, tmp_path):
+    unpack(release, "rabbit-4.4-cluster", tmp_path)
+    with Cluster(tmp_path / "data", options=["--rabbitmq_version", "4.4"]) as cluster:
+        for queue in ("snapshot", "tail"):
+            assert read_returned(cluster.ports["rabbit-2"], queue) == RETURNED_IN_4_4

@@ -64,7 +64,9 @@ def writing(write, names):
                 writer.result()
 
 
-def test_minirabbit_keeps_every_confirmed_message_and_dead_letter_and_then_refuses_the_release(sources, tmp_path):
+def test_minirabbit_keeps_every_confirmed_message_and_dead_letter_and_refuses_0_17_0(
+    sources, tmp_path, tmp_path_factory
+):
     old, new = sources
     cluster = Mixed(tmp_path)
     for name in cluster.names:
@@ -89,8 +91,8 @@ def test_minirabbit_keeps_every_confirmed_message_and_dead_letter_and_then_refus
 
     with writing(publish, cluster.names) as (confirmed, wait_for_more):
         wait_for_more()
-        # A member can go back until the last one is upgraded.  In the end, ONE replays letters of both formats.
-        for name, source in (ONE, new), (TWO, new), (TWO, old), (TWO, new), (THREE, new), (ONE, new):
+        # Both have the same format of the log, so a member can go back even after the last one is upgraded.
+        for name, source in (ONE, new), (TWO, new), (THREE, new), (TWO, old):
             cluster.replace(name, source)
             wait_for_more()
 
@@ -112,11 +114,13 @@ def test_minirabbit_keeps_every_confirmed_message_and_dead_letter_and_then_refus
         for values in confirmed.values():
             assert [letter for letter in letters if letter in values] == values
 
-    check_refused(cluster, old)
+    older = released(COMMITS["0.17.0"], tmp_path_factory)
+    older.children = old.children  # so that the fixture kills them
+    check_refused(cluster, older)
 
 
 def check_refused(cluster, old):
-    """Assert that the last release can use neither the folder of THREE, nor an empty one."""
+    """Assert that 0.17.0 can use neither the folder of THREE, nor an empty one."""
     cluster.children[THREE].stop(DEADLINE_S)
     cluster.launch(THREE, old)
     until(lambda: not cluster.children[THREE].running)

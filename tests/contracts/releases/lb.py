@@ -1,4 +1,4 @@
-"""Balancers of two releases share a registry, rate limits and the secret of their cookies.  The newer one finds all keys."""
+"""Balancers of two releases share a registry, rate limits, idempotency keys and the secret of their cookies."""
 
 import uuid
 from contextlib import contextmanager
@@ -100,8 +100,8 @@ def run(old, new, folder):
             taken = http(taker, "GET", "/", headers=cookie).headers
             assert (taken["Backend"], taken["Set-Cookie"]) == (given["Backend"], None), "a session has ended"
         check_one_limit(addresses, "a rule", "GET", "/0")
-        old_address, new_address = addresses
-        check_one_execution(old_address, new_address, "/orders")  # 0.17.0 does not find the keys that are named by pool
+        for executor, replayer in (addresses, addresses[::-1]):
+            check_one_execution(executor, replayer, "/orders")
 
         for child in heartbeats:
             child.terminate()

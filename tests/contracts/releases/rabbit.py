@@ -13,13 +13,11 @@ from durable.real_disk import RealDisk
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
 from minirabbit.cluster.log_entries import ENTRY_HEADER, FROM_LEADER, TIME
-from minirabbit.cluster.member import Member
-from minirabbit.cluster.server import ClusterServer
 from minirabbit.definitions.catalog import Catalog
 from minirabbit.management import limits
 from raft.messages import EntryKind
 from raft.storage import Store
-from tests.contracts.releases.cases import Guard, History, Misread
+from tests.contracts.releases.cases import History, Misread
 from tests.waiting import until
 from tooling.processes.rabbit import rabbit_answers
 from tooling.processes.rabbit_cluster import DEADLINE_S, Cluster
@@ -226,10 +224,6 @@ def rolling_upgrade(old, new, folder):
     return set(kinds_in_log(folder / THREE))
 
 
-GUARDS = [
-    Guard(("command letters_stored*",), Member.upgrade_log),  # no letter waits before the UPGRADE to LETTERS_FORMAT
-    Guard(("hello: version=7",), ClusterServer._on_upgraded),
-]
 HISTORIES = {
     "a rolling upgrade": History(
         rolling_upgrade,

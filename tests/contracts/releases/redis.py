@@ -6,10 +6,9 @@ from hashlib import sha1
 from types import SimpleNamespace
 
 from chaos.planted import Change
-from miniredis.commands import bitmaps, bounded_counter, sets, stream_deleting, stream_reading, streams, strings
+from miniredis.commands import sets
 from miniredis.keyspace.slots import key_slot
-from miniredis.persistence import rdb_writer
-from tests.contracts.releases.cases import Guard, History, Misread, both_ways
+from tests.contracts.releases.cases import History, Misread, both_ways
 from tests.contracts.releases.nodes import start, start_redis, until
 from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask, contents, field
@@ -56,9 +55,6 @@ HSET t4 a 1 b 2; HGETDEL t4 FIELDS 2 a c; HGETDEL t4 FIELDS 1 b
 HSETEX t5 FNX EX 9000 FIELDS 3 a 1 b 2 c 3; HSETEX t5 KEEPTTL FIELDS 1 a 4; HGETEX t5 PERSIST FIELDS 1 b
 HGETEX t5 EX 8000 FIELDS 1 b; HGETEX t5 EX 0 FIELDS 1 c
 SET u 1 IFNE 0 EX 9000; SET u 2 IFEQ 1 KEEPTTL GET; SET u 3 IFDNE 0000000000000000; DELEX u IFEQ 3
-"""
-"""Every command that a master may pass on.  `$reply` stands for the reply to the command before."""
-NEWER_WRITES = """
 INCREX hits UBOUND 2 EX 9000 ENX; INCREX hits BYFLOAT 0.1; INCREX hits BYFLOAT 1 PERSIST; INCREX hits BYFLOAT 1 PXAT 1
 MSETEX 2 m1 abc m2 b NX EX 9000; MSETEX 2 m1 xyz m3 c KEEPTTL; MSETEX 1 m2 de XX
 BITOP DIFF b1 m1 m2; BITOP DIFF1 b2 m1 m2; BITOP ANDOR b3 m1 m2 m3; BITOP ONE b4 m1 m2 m3; BITOP ONE b1 none
@@ -67,6 +63,8 @@ XGROUP CREATE w g 0; XGROUP CREATE w h $ ENTRIESREAD 99; XREADGROUP GROUP g ann 
 XREADGROUP GROUP g bob CLAIM 0 STREAMS w >; XACKDEL w g ACKED IDS 1 8; XDELEX w DELREF IDS 1 7; XACK w g 1 3
 XTRIM w MINID 5 ACKED; XADD w DELREF MAXLEN 4 9 a 9; XTRIM w MAXLEN 3 KEEPREF; XACK w g 4; XADD w ACKED MAXLEN 0 10 a 10
 """
+"""Every command that a master may pass on.  `$reply` stands for the reply to the command before."""
+NEWER_WRITES = ""
 """Commands that the last release lacks.  A master of this tree passes them on as older commands."""
 MIGRATION = "; DUMP t; RESTORE-ASKING leaving 0 $reply; MIGRATE 127.0.0.1 {} leaving 0 20000"
 DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0")
@@ -184,22 +182,6 @@ def run_cluster(old, new, folder):
 
 HISTORIES = both_ways("the {} master fails", History(run, covers=("command *",)))
 HISTORIES["a cluster reshards and fails over"] = History(run_cluster)
-GUARDS = [
-    # These are only read, or refused.  The writer chooses among the older types.
-    Guard(
-        ("snapshot: newest=*", "snapshot types and opcodes: 33", "snapshot types and opcodes: 24[12]"),
-        rdb_writer.type_of,
-    ),
-    # These are passed on as older commands.
-    Guard(("command increx",), bounded_counter.increx),
-    Guard(("command msetex",), strings.msetex),
-    Guard(("command bitop: DIFF*", "command bitop: ANDOR", "command bitop: ONE"), bitmaps.bitop),
-    Guard(("command xackdel",), stream_deleting.xackdel),
-    Guard(("command xdelex",), stream_deleting.xdelex),
-    Guard(("command xadd: *REF", "command xadd: ACKED"), streams.xadd),
-    Guard(("command xtrim: *REF", "command xtrim: ACKED"), streams.xtrim),
-    Guard(("command xreadgroup: CLAIM",), stream_reading.xreadgroup),
-]
 PLANTED_BUGS = {
     "SPOP is passed on in words that the release lacks": Misread(
         "the new master fails",
