@@ -2,7 +2,8 @@
 
 All replicas must apply an entry in the same way, also when they replay an old log.  So new rules, and new kinds of entry,
 need a new format.  Each join names the latest format that its member knows.  When all members know a format, the leader
-writes an UPGRADE, and the rules of that format hold from this entry on.
+writes an UPGRADE, and the rules of that format hold from this entry on.  The checks of a declaration are such rules too,
+because the log also has the declarations that were refused (`check_declaration` in queues/arguments.py).
 
     format  release  what holds from its UPGRADE on
     2       0.4.0    (every log begins in this format, also a new one)

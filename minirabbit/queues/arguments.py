@@ -5,7 +5,10 @@
 
 `ARGUMENTS` lists those that are checked.  An argument of the other queue type is refused; one that nobody knows is kept and
 logged.  A queue that is declared again must have the same known arguments, compared by value: an integer is the same in 32
-and in 64 bits.  As in RabbitMQ, `x-consumer-timeout` has an effect (rules.py), but is neither checked nor compared.
+and in 64 bits.  `x-consumer-timeout` has an effect (rules.py), but is neither checked nor compared.
+
+Two verdicts differ from those of RabbitMQ 4.3.6 and 4.4.2, which refuse `x-consumer-timeout` on a classic queue, and accept
+`x-queue-mode`.  `check_declaration` says why a verdict cannot simply be changed.
 
 RabbitMQ prints some faults as Erlang terms, hence the braces.  It names the exact integer type that a client sent; the codec
 here keeps only the value, so the smallest type that a client would choose is named.
@@ -171,7 +174,16 @@ def check_declaration(
     auto_delete: bool = False,
     version: Version,
 ) -> None:
-    """Refuse what a new queue cannot have.  Raises PreconditionFailed with RabbitMQ's text."""
+    """Refuse what a new queue cannot have.  Raises PreconditionFailed with RabbitMQ's text.
+
+    This function and its tables are a rule of a cluster's replicated log.  The log gets a declaration before it is checked,
+    so it has the refused ones too, and each replay checks them all again.  An accepted declaration takes the next queue
+    number, and a publish in the log names its queue by that number.  If a replay gave one declaration another verdict, all
+    later queues would get other numbers.  Their confirmed messages would be lost, or would reach the wrong queue.
+
+    So never refuse more, or less, under an existing `version` without a new format of the log (cluster/log_format.py).
+    tests/released/test_rabbit_declarations.py replays recorded logs to check that.
+    """
     queue = f"queue '{name}' in vhost '{virtual_host}'"
     exchange = arguments.get("x-dead-letter-exchange", "")
     if not isinstance(exchange, str):

@@ -3,6 +3,8 @@
 An unknown argument or header usually has no effect, as in RabbitMQ.  But a program for these versions relies on the effect:
 without its delay, a job would use up all its retries at once.  Their policy keys are refused like all unknown ones.
 
+`OF_A_QUEUE` is a rule of a cluster's replicated log.  Read `check_declaration` (arguments.py) before you add or remove a row.
+
 Source: https://www.rabbitmq.com/docs/quorum-queues, and https://www.rabbitmq.com/docs/limits.
 """
 

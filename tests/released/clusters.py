@@ -6,8 +6,9 @@ redis-cluster.tar.xz has sentinels.  The Redis Cluster is in redis-resharded-clu
 From 332a93bf on, rabbit-cluster.tar.xz has a message with the header BCC.
 From f5e83d1e on, there are these archives too:
 
-    rabbit-letters-cluster.tar.xz   dead letters that wait for a node
-    rabbit-4.4-cluster.tar.xz       the strict priorities and the two counts of RabbitMQ 4.4
+    rabbit-letters-cluster.tar.xz          dead letters that wait for a node
+    rabbit-4.4-cluster.tar.xz              the strict priorities and the two counts of RabbitMQ 4.4
+    rabbit-declarations-*-cluster.tar.xz   refused and accepted declarations, all still in the log (declarations.py)
 """
 
 import json
@@ -16,6 +17,7 @@ import shutil
 import sys
 import tempfile
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
 import httpx
@@ -31,6 +33,7 @@ from confluent_kafka.admin import (
 
 from mini_infra.testing import KafkaCluster, RedisCluster
 from miniredis.keyspace.slots import key_slot
+from tests.released.declarations import VERSIONS, WITNESSES, write_declarations
 from tests.released.stores import (
     TIMEOUT_S,
     channel_of,
@@ -205,6 +208,13 @@ def write_rabbit_4_4_cluster(folder):
     remove_secret_and_logs(folder)
 
 
+def write_rabbit_declarations_cluster(version, folder):
+    with Cluster(folder, options=["--rabbitmq_version", version]) as cluster:
+        witnesses = write_declarations(cluster.ports["rabbit-1"])
+    (folder / WITNESSES).write_text("\n".join(witnesses))
+    remove_secret_and_logs(folder)
+
+
 LETTERS = [b"taken", b"in the snapshot", b"in the log"]
 
 
@@ -318,6 +328,7 @@ CLUSTERS = {
     "rabbit-4.2": write_rabbit_4_2_cluster,
     "rabbit-4.4": write_rabbit_4_4_cluster,
     "rabbit-letters": write_rabbit_letters_cluster,
+    **{f"rabbit-declarations-{each}": partial(write_rabbit_declarations_cluster, each) for each in VERSIONS},
     "kafka": write_kafka_cluster,
 }
 
