@@ -171,7 +171,12 @@ def change_everything(cluster, name, other, tag):
         # A message expires by the leader's timer, and its dead letter goes to the other member.
         channel.basic_publish(tag, "a.b", b"expired", pika.BasicProperties(delivery_mode=2, expiration="1"))
         until(lambda: channel.queue_declare(f"{tag}-dead", passive=True).method.message_count)
-        cluster.owed[f"{tag}-dead"] = [b"expired"]
+        # Without at-least-once, a dead letter waits outside its queue, and its home reports it with another command.
+        channel.queue_declare(f"{tag}-at-most-once", durable=True, arguments=QUORUM | letters)
+        channel.basic_publish("", f"{tag}-at-most-once", b"rejected", PERSISTENT)
+        channel.basic_reject(channel.basic_get(f"{tag}-at-most-once")[0].delivery_tag, requeue=False)
+        until(lambda: channel.queue_declare(f"{tag}-dead", passive=True).method.message_count == 2)
+        cluster.owed[f"{tag}-dead"] = [b"expired", b"rejected"]
         use_queue(cluster, channel, f"{tag}-quorum")
         use_queue(cluster, channel, f"{tag}-classic")
         # The server closes a channel that still has a consumer.

@@ -71,8 +71,14 @@ DIRECTIVES = ("--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"
 
 
 def check_agreement(master, replica, after):
+    """Assert that the replica has understood all writes.  Otherwise it stops, and a later full resync would hide that."""
+
+    def has_stopped():
+        return b"master_link_refusal" in ask(replica, "INFO replication")
+
     ask(master, "INCR last-write")
-    until(lambda: ask(master, "WAIT 1 1000") == 1)
+    until(lambda: ask(master, "WAIT 1 1000") == 1 or has_stopped())
+    assert not has_stopped(), f"the replica stops following after {after}"
     assert ask(replica, "DEBUG DIGEST") == ask(master, "DEBUG DIGEST"), f"the replica differs after {after}"
 
 
@@ -186,6 +192,6 @@ PLANTED_BUGS = {
     "SPOP is passed on in words that the release lacks": Misread(
         "the new master fails",
         (Change(sets.spop, '(b"SREM", key, member)', '(b"SPOPPED", key, member)'),),
-        "the replica differs after SPOP s",
+        "the replica stops following after SPOP s",
     )
 }
