@@ -13,13 +13,11 @@ from durable.real_disk import RealDisk
 from minirabbit.cluster.changes import name_of
 from minirabbit.cluster.commands import unpack
 from minirabbit.cluster.log_entries import ENTRY_HEADER, FROM_LEADER, TIME
-from minirabbit.cluster.member import Member
-from minirabbit.cluster.server import ClusterServer
 from minirabbit.definitions.catalog import Catalog
 from minirabbit.management import limits
 from raft.messages import EntryKind
 from raft.storage import Store
-from tests.contracts.releases.cases import Guard, History, Misread
+from tests.contracts.releases.cases import History, Misread
 from tests.waiting import until
 from tooling.processes.rabbit import rabbit_answers
 from tooling.processes.rabbit_cluster import DEADLINE_S, Cluster
@@ -173,7 +171,12 @@ def change_everything(cluster, name, other, tag):
         # A message expires by the leader's timer, and its dead letter goes to the other member.
         channel.basic_publish(tag, "a.b", b"expired", pika.BasicProperties(delivery_mode=2, expiration="1"))
         until(lambda: channel.queue_declare(f"{tag}-dead", passive=True).method.message_count)
-        cluster.owed[f"{tag}-dead"] = [b"expired"]
+        # Without at-least-once, a dead letter waits outside its queue, and its home reports it with another command.
+        channel.queue_declare(f"{tag}-at-most-once", durable=True, arguments=QUORUM | letters)
+        channel.basic_publish("", f"{tag}-at-most-once", b"rejected", PERSISTENT)
+        channel.basic_reject(channel.basic_get(f"{tag}-at-most-once")[0].delivery_tag, requeue=False)
+        until(lambda: channel.queue_declare(f"{tag}-dead", passive=True).method.message_count == 2)
+        cluster.owed[f"{tag}-dead"] = [b"expired", b"rejected"]
         use_queue(cluster, channel, f"{tag}-quorum")
         use_queue(cluster, channel, f"{tag}-classic")
         # The server closes a channel that still has a consumer.
@@ -226,10 +229,6 @@ def rolling_upgrade(old, new, folder):
     return set(kinds_in_log(folder / THREE))
 
 
-GUARDS = [
-    Guard(("command letters_stored*",), Member.upgrade_log),  # no letter waits before the UPGRADE to LETTERS_FORMAT
-    Guard(("hello: version=7",), ClusterServer._on_upgraded),
-]
 HISTORIES = {
     "a rolling upgrade": History(
         rolling_upgrade,
