@@ -4,13 +4,15 @@ from functools import partial
 
 from chaos.planted import Bug, Change
 from chaos.redis_cluster.scenario import Plan
-from chaos.redis_cluster.simulated import Shape, judge_shape
+from chaos.redis_cluster.simulated import Shape, judge_shape, with_slow_disks
 from miniredis.cluster import routing
 from miniredis.cluster.cluster import Cluster
 from miniredis.cluster.failover import Failover
 from miniredis.cluster.failures import Failures
 from miniredis.cluster.gossip import Gossiping
 from miniredis.cluster.migration import Migration
+from miniredis.cluster.sockets import Inbound
+from miniredis.replication.doubt import Doubt
 from simulation.world import Scenario
 
 
@@ -18,6 +20,10 @@ def under(
     *operations: str, outage: str = "", storm: tuple[str, ...] = (), replicas: tuple[int, ...] = (1, 0, 0)
 ) -> Scenario[object]:
     return partial(judge_shape, shape=Shape(Plan(operations, outage, storm), replicas=replicas))
+
+
+def _with_slow_disks(*rounds: str) -> Scenario[object]:
+    return partial(judge_shape, shape=with_slow_disks(rounds))
 
 
 # fmt: off
@@ -52,5 +58,11 @@ BUGS = [
     Bug("all-must-agree", "A failure needs the reports of all masters, so also that of the failed one.",
         Change(Failures._fail_if_agreed, "self.view.majority", "len(self.view.voters)"),
         verdict="no progress during the outage", needs=under(outage="kill"), seed=1),
+    Bug("paused-master-has-no-doubt", "A master that was frozen acknowledges writes alone, as in Redis.",
+        Change(Doubt.confirmed_offset, "if not witnesses:", "if True:"),
+        verdict="without a cause", needs=_with_slow_disks("pause"), seed=1),
+    Bug("bus-ignores-hung-disk", "A master whose disk hangs still answers on the bus, so nobody replaces it.",
+        Change(Inbound.put, "not self.server.gate.is_stuck", "True"),
+        verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=1),
 ]
 # fmt: on

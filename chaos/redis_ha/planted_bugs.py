@@ -6,9 +6,10 @@ from typing import Any
 
 from chaos.planted import Bug, Change
 from chaos.redis_ha.scenario import Plan
-from chaos.redis_ha.simulated import Shape, judge_shape
+from chaos.redis_ha.simulated import Shape, judge_shape, with_slow_disks
 from miniredis.commands import server
 from miniredis.gate import Gate, is_health_check
+from miniredis.replication.doubt import Doubt
 from miniredis.replication.full_resync import FullResync
 from miniredis.replication.history import History, may_continue
 from miniredis.replication.liveness import Liveness
@@ -37,6 +38,10 @@ def under(
 def _in_episode(episode: str, servers: int, **fields: Any) -> Scenario[object]:
     """Return the scenario that has only this episode, with these `fields` in its shape."""
     return partial(judge_shape, shape=Shape(Plan((), timeout_s=30, think_s=0.25), servers, episode=episode, **fields))
+
+
+def _with_slow_disks(*rounds: str) -> Scenario[object]:
+    return partial(judge_shape, shape=with_slow_disks(rounds))
 
 
 # fmt: off
@@ -95,6 +100,12 @@ BUGS = [
     Bug("gate-without-limit", "No limit counts the replies that wait for an fsync.",
         Change(Gate.hold, "client.gated_bytes > BYTES_MAX", "False"),
         verdict="replies pile up", needs=_in_episode("the master's disk stalls", 2, persistence="default"), seed=1),
+    Bug("master-has-no-doubt", "A master that a slow disk has silenced acknowledges writes alone, as in Redis.",
+        Change(Doubt.confirmed_offset, "if not witnesses:", "if True:"),
+        verdict="lost although no node has failed", needs=_with_slow_disks("disks"), seed=1),
+    Bug("replicas-leave-early", "The replicas leave a silent master after 10 s.  If its disk hangs, all get too old.",
+        Change(Replica.tick, "> self.settings.repl_timeout", "> 10"),
+        verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=1),
     # Sentinel
     Bug("votes-twice", "A sentinel votes again in the same epoch.",
         Change(rules.may_vote, "epoch > last_vote_epoch", "epoch >= last_vote_epoch"),
