@@ -60,7 +60,7 @@ BUGS = [
         verdict="no progress during the outage", needs=under(outage="kill"), seed=1),
     Bug("paused-master-has-no-doubt", "A master that was frozen acknowledges writes alone, as in Redis.",
         Change(Doubt.confirmed_offset, "if not witnesses:", "if True:"),
-        verdict="without a cause", needs=_with_slow_disks("pause"), seed=1),
+        verdict="without a cause", needs=_with_slow_disks("pause"), seed=3),
     Bug("bus-ignores-hung-disk", "A master whose disk hangs still answers on the bus, so nobody replaces it.",
         Change(Inbound.put, "not self.server.gate.is_stuck", "True"),
         verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=1),

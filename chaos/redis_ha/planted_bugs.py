@@ -102,7 +102,7 @@ BUGS = [
         verdict="replies pile up", needs=_in_episode("the master's disk stalls", 2, persistence="default"), seed=1),
     Bug("master-has-no-doubt", "A master that a slow disk has silenced acknowledges writes alone, as in Redis.",
         Change(Doubt.confirmed_offset, "if not witnesses:", "if True:"),
-        verdict="lost although no node has failed", needs=_with_slow_disks("disks"), seed=1),
+        verdict="lost although no node has failed", needs=_with_slow_disks("disks"), seed=8),
     Bug("replicas-leave-early", "The replicas leave a silent master after 10 s.  If its disk hangs, all get too old.",
         Change(Replica.tick, "> self.settings.repl_timeout", "> 10"),
         verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=1),

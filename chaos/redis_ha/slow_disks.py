@@ -58,7 +58,9 @@ class Rounds:
         master_delay_s = self.random.choice((0, self.random.uniform(0, 10)))
         work = [self._rush(master), self._maintain(master, master_delay_s), *map(self._maintain, replicas)]
         tasks = [asyncio.create_task(each) for each in work]
-        await asyncio.sleep(self.random.choice((0, 0.01, 0.02, 0.1)))  # so that the fault may begin in the middle of them
+        await asyncio.sleep(
+            self.random.choice((0, 0.01, 0.02, 0.1))
+        )  # so that the fault may begin in the middle of them
         if name == "disks":
             await disturb_disks(self.world, self.random, victim, self.all_disks)
         else:

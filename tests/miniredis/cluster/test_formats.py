@@ -52,6 +52,20 @@ def test_the_file_is_written_as_it_was_read():
     assert file_text(read_view(FILE, Random(1))) == FILE
 
 
+def test_only_the_failure_of_a_node_with_slots_changes_the_file():
+    """Each change blocks a master for two fsyncs, and on a slow disk it would be replaced for that."""
+
+    def text_after(failed_at):
+        view = read_view(FILE, Random(1))
+        for node in view.others:
+            node.failed_at = failed_at(node)
+        return file_text(view)
+
+    healthy = text_after(lambda node: None)
+    assert text_after(lambda node: None if node.slots else 1) == healthy
+    assert text_after(lambda node: 1 if node.slots else None) != healthy
+
+
 @pytest.mark.parametrize(
     ("old", "new"),
     [("vars currentEpoch 6 lastVoteEpoch 5\n", ""), ("myself,", ""), ("0-99", "0-16384"), ("0-99", "99-0"),

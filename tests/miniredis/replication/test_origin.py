@@ -102,6 +102,18 @@ async def test_a_restarted_replica_refuses_an_empty_master_four_times_and_then_s
 
 
 @simulated
+async def test_only_a_replica_that_will_refuse_gets_its_snapshot_without_the_delay(cluster):
+    master, replica = await pair_with_a_key(cluster, LOG, "repl-diskless-sync-delay 5")
+    await restart_empty(master)
+    await asyncio.sleep(2)
+    assert replica.replication.replica.refusal
+
+    newcomer = await cluster.node("c", f"replicaof a {PORT}")
+    await asyncio.sleep(2)
+    assert not newcomer.is_linked
+
+
+@simulated
 async def test_a_restarted_replica_does_not_serve_deleted_keys_if_the_reset_master_has_new_ones(cluster):
     master, replica = await pair_with_a_key(cluster, LOG)
     cluster.world.kill(replica.name)
