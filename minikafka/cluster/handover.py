@@ -29,7 +29,7 @@ LOOK_S = 0.02  # how often a wait checks its condition
 
 async def hand_over(broker: Broker) -> None:
     """Take the three steps of the handover."""
-    broker.refuse_acks_of_one()
+    broker.begin_handover()
     if lagging := await wait_for(lambda: lagging_followers(broker), FOLLOWERS_S):
         text = "Stopping although %s lacks records that were sent with acks=1 or 0: they are lost if it is elected"
         for follower in lagging:

@@ -4,14 +4,18 @@ import asyncio
 
 import pytest
 
-from chaos.slow_disks import stall_disks
+from chaos.slow_disks import stall_disks, stalled_disks
 from minikafka.controller.quorum import DISK_HANGS_S
 from minikafka.groups import offsets
+from minikafka.records.batch import build_batch
+from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.groups import FindCoordinatorRequest
 from minikafka.wire.messages.offsets import OffsetCommitRequest
+from minikafka.wire.messages.produce import ProduceRequest
 from minikafka.wire.messages.topics import CreateTopicsRequest
-from tests.minikafka.simulated_nodes import in_world
+from simulation.disk import DiskOptions
+from tests.minikafka.simulated_nodes import CONTROLLER_PORT, PORT, in_world
 from tests.waiting import eventually
 
 DEFAULT_TIMEOUTS = {
@@ -109,6 +113,193 @@ def test_a_leader_whose_disk_hangs_is_replaced_and_returns_with_its_disk(is_cont
         await eventually(lambda: hung in other.registration_named("t", index).isr, poll_s=0.5)
 
     in_world(story, nodes=3, **DEFAULT_TIMEOUTS)
+
+
+async def write_until_refused(nodes, leader):
+    """Write to the topic "t" with acks=1 until the leader refuses a record.  Return the acknowledged offsets."""
+    client = await nodes.connect(leader)
+    acknowledged = []
+    while (answer := await client.produce("t", b"value", acks=1)).error_code == ErrorCode.NONE:
+        acknowledged.append(answer.base_offset)
+        await asyncio.sleep(0.5)
+    assert answer.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    return acknowledged
+
+
+async def write_without_acks(nodes, leader):
+    """Write to the topic "t" with acks=0, so often that the followers always lack the newest record."""
+    client = await nodes.connect(leader)
+    while True:
+        batch = ProduceRequest.Topic.Partition(index=0, records=build_batch([Record(None, b"value")], timestamp_ms=1))
+        topic = ProduceRequest.Topic(name="t", partition_data=[batch])
+        client.send(ProduceRequest(acks=0, timeout_ms=1000, topic_data=[topic]), 9)
+        await asyncio.sleep(0.1)
+
+
+def end_at(nodes, id):
+    return nodes.node[id].broker.partition_named("t", 0).log.log_end_offset
+
+
+@pytest.mark.parametrize("seconds", [30, 50])
+def test_a_long_stall_of_all_disks_moves_no_leadership_and_loses_no_record_with_acks_of_one(seconds):
+    async def story(nodes):
+        leader = await with_one_record(nodes)
+        _, acknowledged = await asyncio.gather(
+            stall_disks(nodes.world, ["n1", "n2", "n3"], seconds), write_until_refused(nodes, leader)
+        )
+        await asyncio.sleep(3)
+
+        assert registration_at(nodes, 1).leader == leader
+        assert [end_at(nodes, id) for id in nodes.ids] == [acknowledged[-1] + 1] * 3
+        assert (await (await nodes.connect(leader)).produce("t", b"later", acks=1)).error_code == ErrorCode.NONE
+
+    in_world(story, nodes=3, **DEFAULT_TIMEOUTS)
+
+
+async def with_a_leader_that_is_no_controller(nodes, **configs):
+    """Let node 1 be the only controller, and create the topic "t" on the other three.  Node 2 leads."""
+    nodes.settings |= {"controller.quorum.voters": f"1@n1:{CONTROLLER_PORT}"}
+    nodes.start(1)
+    await nodes.up(1)
+    nodes.settings |= {"process.roles": "broker", "listeners": f"PLAINTEXT://:{PORT}"}
+    nodes.start(2, 3, 4)
+    await nodes.up()
+    await create_on(nodes, "t", (2, 3, 4), **configs)
+
+
+async def create_on(nodes, name, replicas, **configs):
+    topic = CreateTopicsRequest.Topic(
+        name=name,
+        num_partitions=-1,
+        replication_factor=-1,
+        assignments=[CreateTopicsRequest.Topic.Assignment(partition_index=0, broker_ids=list(replicas))],
+        configs=[CreateTopicsRequest.Topic.Config(name=k.replace("_", "."), value=v) for k, v in configs.items()],
+    )
+    answer = await (await nodes.connect()).ask(CreateTopicsRequest(timeout_ms=10_000, topics=[topic]), 5)
+    assert answer.topics[0].error_code == ErrorCode.NONE
+    await asyncio.sleep(1)
+
+
+def with_four_nodes(story):
+    in_world(story, nodes=4, started=False, **DEFAULT_TIMEOUTS)
+
+
+async def until_replaced(nodes, seconds=DISK_HANGS_S + 7):
+    """Wait until node 2 no longer leads "t".  The default allows for the five seconds between two checkpoints."""
+    await eventually(lambda: registration_at(nodes, 1).leader != 2, seconds, poll_s=0.5)
+
+
+def test_a_produce_that_waits_at_a_hung_leader_is_answered_when_another_broker_leads():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="1")
+        client = await nodes.connect(2)
+        nodes.world.stall_disk("n2")
+        await asyncio.sleep(DISK_HANGS_S - 2)
+
+        async with asyncio.timeout(10):
+            assert (await client.produce("t", b"value")).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+    with_four_nodes(story)
+
+
+def test_a_produce_that_waits_at_a_hung_leader_is_answered_at_its_timeout():
+    async def story(nodes):
+        client = await nodes.connect(await with_one_record(nodes))
+        with stalled_disks(nodes.world, ["n1", "n2", "n3"]):
+            async with asyncio.timeout(11):
+                assert (await client.produce("t", b"value")).error_code == ErrorCode.REQUEST_TIMED_OUT
+
+    in_world(story, nodes=3, **DEFAULT_TIMEOUTS)
+
+
+def test_a_lone_broker_lets_a_produce_outwait_a_stall_so_that_no_retry_duplicates_it():
+    async def story(nodes):
+        client = await nodes.connect(await with_one_record(nodes))
+        _, answer = await asyncio.gather(stall_disks(nodes.world, ["n1"], 15), client.produce("t", b"value"))
+        assert answer.error_code == ErrorCode.NONE
+
+    in_world(story, **DEFAULT_TIMEOUTS)
+
+
+def test_a_hung_leader_does_not_wait_for_a_dead_follower():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        await nodes.kill(4)
+        nodes.world.stall_disk("n2")
+        acknowledged, _ = await asyncio.gather(write_until_refused(nodes, 2), until_replaced(nodes))
+        assert registration_at(nodes, 1).leader == 3
+        assert end_at(nodes, 3) == acknowledged[-1] + 1
+
+    with_four_nodes(story)
+
+
+def test_a_hung_leader_does_not_wait_for_a_dead_follower_that_is_still_eligible():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        await create_on(nodes, "pair", (2, 4), min_insync_replicas="2")
+        await nodes.kill(4)
+        await eventually(lambda: 4 in nodes.node[2].broker.registration_named("pair", 0).elr)
+        nodes.world.stall_disk("n2")
+        assert (await (await nodes.connect(2)).produce("pair", b"value", acks=1)).error_code == ErrorCode.NONE
+        await until_replaced(nodes)
+
+    with_four_nodes(story)
+
+
+def test_records_with_acks_of_zero_do_not_keep_a_hung_leader_waiting():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes)
+        for host in ("n3", "n4"):
+            nodes.world.host(host).disk.options = DiskOptions(fsync_s=(0.3, 0.4), stall=0.0)
+        writing = asyncio.create_task(write_without_acks(nodes, 2))
+        nodes.world.stall_disk("n2")
+        await until_replaced(nodes)
+        writing.cancel()
+
+    with_four_nodes(story)
+
+
+def test_a_hung_leader_waits_until_a_hung_follower_has_left_the_in_sync_set():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        nodes.world.stall_disk("n2")
+        await asyncio.sleep(10)
+        nodes.world.stall_disk("n3")  # later than the leader's, so the leader is the first to give way
+        acknowledged, _ = await asyncio.gather(write_until_refused(nodes, 2), until_replaced(nodes, 2 * DISK_HANGS_S))
+        assert registration_at(nodes, 1).leader == 4
+        assert end_at(nodes, 4) == acknowledged[-1] + 1
+
+    with_four_nodes(story)
+
+
+def test_a_partition_that_is_created_while_a_hung_leader_waits_refuses_acks_of_one_too():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes)
+        nodes.world.stall_disk("n2")
+        await asyncio.sleep(15)
+        nodes.world.stall_disk("n3")
+        await write_until_refused(nodes, 2)
+        await create_on(nodes, "new", (2, 3))
+
+        assert nodes.node[2].broker.partition_named("new", 0).leading
+        answer = await (await nodes.connect(2)).produce("new", b"value", acks=1)
+        assert answer.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+
+    with_four_nodes(story)
+
+
+def test_acks_of_one_is_refused_while_the_request_for_a_fence_waits_for_the_disk_of_the_controller():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes)
+        with stalled_disks(nodes.world, ["n1"]):
+            with stalled_disks(nodes.world, ["n2"]):
+                await eventually(lambda: nodes.node[2].lifecycle.wants_fence, 2 * DISK_HANGS_S, poll_s=0.5)
+            await asyncio.sleep(3)
+            answer = await (await nodes.connect(2)).produce("t", b"value", acks=1)
+            assert answer.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+        await until_replaced(nodes)
+
+    with_four_nodes(story)
 
 
 def test_the_only_replica_stays_readable_while_its_disk_hangs():
