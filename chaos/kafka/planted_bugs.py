@@ -17,12 +17,14 @@ from chaos.kafka.groups.clients import MemberSettings
 from chaos.kafka.layout import Layout
 from chaos.kafka.simulated import drawn_plan, judge_layout, kafka_run, plan_for
 from chaos.kafka.simulated_cluster import Shape, SimulatedCluster, watched
+from chaos.kafka.slow_disks import judge_slow_disks
 from chaos.kafka.transactions import planted_bugs as transactions
 from chaos.planted import Bug, Change
 from chaos.raft.planted_bugs import VOTES_AT_ONCE
 from minikafka.broker import Broker
 from minikafka.cluster.directory_reports import DirectoryReports
 from minikafka.cluster.handover import hand_over
+from minikafka.cluster.hung_disk import checkpoint_or_give_way
 from minikafka.cluster.metadata_follower import MetadataFollower
 from minikafka.controller import elections, image, isr, partition_changes, partitions, reassignments
 from minikafka.controller.features import FEATURES, MINIKAFKA_VERSION
@@ -167,6 +169,11 @@ async def stopped_in_turn(world: World) -> object:
     return await kafka_run(world, plan, shape)
 
 
+async def only_slow_disks(world: World) -> object:
+    """Run a seed of `--slow-disks` in which no segment fills up."""
+    return await judge_slow_disks(world, segments=("1 GiB",))
+
+
 async def lost_disk(world: World) -> object:
     """Run a seed whose only event is the loss of a disk."""
     plan = drawn_plan(world.random("plan"), flushed=False)
@@ -298,6 +305,9 @@ BUGS = [
     Bug("stop-leaves-followers-behind", "A stopping leader hands over before its followers have the records with acks=1.",
         Change(hand_over, "lagging_followers(broker)", "()"),
         verdict="is lost", needs=without_transactions(stopped_in_turn), seed=5),
+    Bug("stall-leaves-followers-behind", "A leader whose disk hangs gives way, although its followers' disks hang too.",
+        Change(checkpoint_or_give_way, "await _wait_for_followers(broker, checkpoint)", "pass"),
+        verdict="acknowledged at offset .* is lost", needs=only_slow_disks, seed=16),
 
     # Leader epochs
     Bug("leader-epoch-reused", "A new leader gets the leader epoch of the old one.",

@@ -160,7 +160,7 @@ class Run:
         clients = [asyncio.create_task(each.run()) for each in producers]
         clients += [asyncio.create_task(each.run()) for each in consumers]
         clients += [asyncio.create_task(each.run()) for each in groups if each.member_settings.members]
-        faults = asyncio.create_task(self._run_faults(nemesis, producers, consumers, report))
+        faults = asyncio.create_task(self.run_faults(nemesis, producers, consumers, report))
         try:
             await asyncio.wait([faults, *clients], return_when=asyncio.FIRST_COMPLETED)
             for task in (*clients, faults):
@@ -196,7 +196,7 @@ class Run:
                 raise Violated(f"the topic could not be created: {error} {message}")
             await client.pause()
 
-    async def _run_faults(
+    async def run_faults(
         self, nemesis: Nemesis, producers: list[Producer], consumers: list[Consumer], report: Report
     ) -> None:
         """Run the stops, the outage, the nemesis and the operator, and then check what they have left."""
@@ -206,9 +206,9 @@ class Run:
         await self.cluster.lose_disk()
         if self._flush_changes is not None:
             topics = [TOPIC, OFFSETS_TOPIC] if groups else [TOPIC]
-            await self._flush_changes.run(self, self.plan.workload, topics, self._demands(producers), self.plan.calm_s)
+            await self._flush_changes.run(self, self.plan.workload, topics, self.demands(producers), self.plan.calm_s)
         if self.plan.outage:
-            await outage(self.cluster, self.plan.outage, self._demands(producers), self._random, self.plan.calm_s)
+            await outage(self.cluster, self.plan.outage, self.demands(producers), self._random, self.plan.calm_s)
         if self.plan.operator:
             operator = admin.Operator(
                 self, self.plan.workload, fork(self._random), self.cluster, [TOPIC], self._give_up
@@ -221,17 +221,17 @@ class Run:
                 stalling = asyncio.create_task(self.cluster.stall_disks())
                 await operator.act_during(nemesis, self.plan.calm_s, self._mover)
                 await stalling
-            await self._recover(producers, consumers, report)
+            await self.recover(producers, consumers, report)
             with closing(operator):
                 await operator.recreate_around_kill(self.plan.calm_s)
         else:
             await nemesis.run()
-            await self._recover(producers, consumers, report)
+            await self.recover(producers, consumers, report)
 
     def _with_members(self) -> list[GroupHistory]:
         return [group for group, settings, _ in self.groups if settings.members]
 
-    def _demands(self, producers: list[Producer]) -> list[Demand]:
+    def demands(self, producers: list[Producer]) -> list[Demand]:
         """Return what must go on during an outage or a change of settings: writing with acks=all, and the group's commits."""
 
         def writing(each: Producer) -> Demand:
@@ -258,7 +258,7 @@ class Run:
         offset = self.history.deleted[partition] = max(self.history.deleted[partition], read - random.randint(0, 5))
         return TOPIC, partition, offset
 
-    async def _recover(self, producers: list[Producer], consumers: list[Consumer], report: Report) -> None:
+    async def recover(self, producers: list[Producer], consumers: list[Consumer], report: Report) -> None:
         """Wait until the cluster has recovered from the faults, and check the logs."""
         began = self._now()
         before = [producer.acknowledged for producer in producers]
