@@ -6,6 +6,9 @@ segments are smaller, and compactions and metadata snapshots come more often, so
     no loss    every acknowledged record survives, with acks=1 as with acks=all
     progress   while one disk hangs, every producer is served again, and the group commits
 
+minikafka does not keep the first guarantee in every seed.  A roll or a compaction may sync on the event loop.  The broker is
+then fenced for its silence, and can lose records with acks=1.  docs/minikafka.md lists these steps under "Slow disks".
+
 Next: ../slow_disks.py has the faults, and scenario.py the clients and the final checks.
 """
 
