@@ -17,7 +17,7 @@ from chaos.kafka.groups.clients import MemberSettings
 from chaos.kafka.layout import Layout
 from chaos.kafka.simulated import drawn_plan, judge_layout, kafka_run, plan_for
 from chaos.kafka.simulated_cluster import Shape, SimulatedCluster, watched
-from chaos.kafka.slow_disks import judge_slow_disks
+from chaos.kafka.simulated_slow_disks import judge_slow_disks
 from chaos.kafka.transactions import planted_bugs as transactions
 from chaos.planted import Bug, Change
 from chaos.raft.planted_bugs import VOTES_AT_ONCE

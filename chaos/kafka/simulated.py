@@ -11,7 +11,7 @@ Under producers, those seeds also have a group of the consumer protocol beside t
 the folders alone draws graceful shutdowns (stops.py), wrong clocks, and a lost disk if min.insync.replicas is above 1.
 In a third of them, an operator changes how often the brokers sync: simulated_flushing.py.  In half of them, disks stall.
 Only with `--transactions`, connections also die without a reset: all those of a broker, or its idle ones.
-With `--slow-disks`, no node fails, and disks are slow or stall for up to 90 s: slow_disks.py.
+With `--slow-disks`, no node fails, and disks are slow or stall for up to 90 s: simulated_slow_disks.py.
 """
 
 from dataclasses import replace
@@ -34,7 +34,7 @@ from chaos.kafka.outage import OUTAGES, WAYS
 from chaos.kafka.simulated_cluster import STALLS, Shape, SimulatedCluster, watched
 from chaos.kafka.simulated_flushing import ACTIONS as FLUSH_ACTIONS
 from chaos.kafka.simulated_flushing import FlushChanges
-from chaos.kafka.slow_disks import judge_slow_disks
+from chaos.kafka.simulated_slow_disks import judge_slow_disks
 from chaos.kafka.stops import STOPS
 from chaos.kafka.transactions.scenario import DEAD_CONNECTIONS
 from chaos.kafka.transactions.simulated import judge_transactions
