@@ -6,6 +6,7 @@ from chaos.kv.simulated_cluster import BUCKET
 from chaos.planted import Change
 from kvstore.cluster.view import View
 from kvstore.keys import partition_of
+from kvstore.storage.bitcask import ROOM_BYTES, Bitcask
 from tests.contracts.alarms.cases import (
     HEALTH,
     METRICS_PORT,
@@ -55,9 +56,11 @@ async def write_to_full_disks(subject):
     await write_to_a_full_disk(subject)
 
 
-async def free_disks(subject):
+async def make_room(subject):
+    """Give each disk room.  Unlike after `free_disk`, it still says how many bytes are free."""
     for name in subject.hosts:
-        await free_disk(subject, name)
+        disk = subject.world.host(name).disk
+        disk.options.capacity = disk.used() + 2 * ROOM_BYTES
 
 
 async def write_items(subject):
@@ -73,7 +76,7 @@ async def write_without_an_owner(subject):
     await subject.all_succeed([(b"SET", key, b"x")])
 
 
-NEEDS_A_WRITE = NeedsTraffic("only a good append clears the error, which the merge reads too", write_items, (HEALTH,))
+NEEDS_A_WRITE = NeedsTraffic("only a good append shows that such a disk has room", write_items, (HEALTH,))
 ALARMS = {
     "a member is killed": Alarm(
         Scraped,
@@ -88,17 +91,21 @@ ALARMS = {
         [Gauge("kvstore_members_down"), Gauge("kvstore_members_down", faulty=2, hosts=("n3",))],
     ),
     "the disk of a member is full": Alarm(Scraped, write_to_a_full_disk, free_disk, [fails()], prepare=write_item),
-    "the disk of the only node is full": Alarm(
+    "the disk of the only node is full": Alarm(Alone, write_to_a_full_disk, make_room, [fails()], prepare=write_item),
+    "the disks of all members are full": Alarm(Scraped, write_to_full_disks, make_room, [fails()], prepare=write_item),
+    "a full disk does not report its free bytes afterwards": Alarm(
         Alone, write_to_a_full_disk, free_disk, [fails()], prepare=write_item, exception=NEEDS_A_WRITE
-    ),
-    "the disks of all members are full": Alarm(
-        Scraped, write_to_full_disks, free_disks, [fails()], prepare=write_item, exception=NEEDS_A_WRITE
     ),
 }
 OTHER_GAUGES = """
     kvstore_connections kvstore_keys kvstore_tombstones kvstore_disk_bytes kvstore_live_bytes kvstore_ring_version
 """
 PLANTED_BUGS = {
+    "only a write ends the error of a full disk": (
+        "the disk of the only node is full",
+        Change(Bitcask.forget_full_disk, "self._appender.error = None", "pass"),
+        "after the repair, /health of n1 is 503",
+    ),
     "every member counts as up": (
         "a member is isolated",
         Change(View.up, "self.membership.is_up(name)", "True"),
