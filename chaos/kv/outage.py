@@ -89,6 +89,14 @@ class Outage:
             for name in victims:
                 await harness.act(OUTAGES[kind][1], name)
 
+    async def demand_without(self, victim: str, fault: str) -> None:
+        """Send requests through all nodes but `victim`, which has this fault already.  Raises Violated."""
+        self._nemesis.record(fault, victim, "as an outage")
+        others = [name for name in self._members if name != victim]
+        for _ in range(REQUESTS):
+            await self._try_read(others)
+            await self._try_write(others)
+
     async def _try_read(self, nodes: Sequence[str]) -> None:
         workload = self._workload
         random = self._random

@@ -1,12 +1,13 @@
 """The bugs that `mini simulate kv --bug NAME` plants in kvstore.  chaos/planted.py explains the columns."""
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from chaos.kv import scenes
 from chaos.kv.checker import SLOPPY, STRICT, WEAK
 from chaos.kv.clients import QUORUM_OPTIONS
-from chaos.kv.simulated import drawn_plan, kv_run
+from chaos.kv.simulated import drawn_plan, judge_kv, kv_run
 from chaos.planted import Bug, Change
 from hashring import ring
 from kvstore import versions
@@ -22,6 +23,7 @@ from kvstore.repair.transfer import Transfer
 from kvstore.replica import Replica
 from kvstore.requests.conditional import ConditionalWrites
 from kvstore.requests.coordinator import Coordinator
+from kvstore.requests.operation import Operation
 from kvstore.requests.read_tally import ReadTally
 from kvstore.requests.tally import Tally
 from kvstore.requests.write import Overwrite, Write
@@ -30,6 +32,7 @@ from kvstore.storage.bitcask import Bitcask
 from simulation.world import Scenario, World
 
 USUAL: dict[str, Any] = {"seconds": (1.0, 3.0), "pause_s": 0.08, "quorums": (STRICT, SLOPPY, WEAK), "hot_keys": 3}
+SLOW_DISKS = partial(judge_kv, slow_disks=True)
 
 
 def under(*faults: str, **fields: Any) -> Scenario[object]:
@@ -92,6 +95,13 @@ BUGS = [
     Bug("no-fallback", "No fallback node stands in for an owner that does not answer.",
         Change(Tally._give_up, "if not self.unused_fallbacks", "if True"),
         verdict="no progress during", needs=under("clock_jump", rounds=0, outage="crash"), seed=1),
+    Bug("hung-owner-awaited", "A fallback node stands in for an owner that is down, but not for one whose disk hangs.",
+        Change(Operation._on_slow, "self._phase is OVER", "True"),
+        verdict="no progress during hung_disk", needs=SLOW_DISKS, seed=17),
+    Bug("weak-write-shed", "While some node is slow, a write with W=1 is acknowledged and then dropped.",
+        Change(Coordinator._route_write, "if me in owners:",
+               'if quorum.w == 1 and self.peers.slow:\n    reply(b"")\nelif me in owners:'),
+        verdict="lost Write.*quorum='weak'", needs=SLOW_DISKS, seed=3),
     Bug("coordinator-as-first-fallback", "If all owners are down, a write counts its coordinator as the first fallback.",
         Change(Coordinator._route_write, "self._make(key, change, quorum, preference, reply)",
                "me_first = tuple(sorted(preference.fallbacks, key=lambda name: name != me))\n"

@@ -35,6 +35,9 @@ N = 3
 CONVERGE_S = 90.0
 POLL_S = 0.5
 
+OwnFaults = Callable[[Outage], Awaitable[None]]
+"""Causes the faults of a round in place of the nemesis.  Through the Outage, it can demand that requests succeed."""
+
 
 @dataclass(frozen=True)
 class Plan:
@@ -184,7 +187,9 @@ class Run:
         )
         self._report = Report(faults=self._nemesis.log, happened=self._nemesis.happened)
 
-    async def run(self) -> Report:
+    async def run(self, own_faults: OwnFaults | None = None) -> Report:
+        """Play the plan, and return the report."""
+        faults = self._overlap_faults if own_faults is None else lambda: own_faults(self._outage())
         report = self._report
         workload = self._workload
         try:
@@ -195,14 +200,12 @@ class Run:
             if self._plan.sets:
                 await self._nemesis.clock_jump(seconds=0)
             for number in self._rounds():
-                await self._round(self._overlap_faults)
+                await self._round(faults)
                 if self._plan.new_n_val and not number:
                     await self._nemesis.change_n_val(self._plan.new_n_val)
                     await self._converge()
             if self._plan.outage:
-                assert self._owners_of is not None
-                outage = Outage(self._harness, self._nemesis, workload, self._members, self._random, self._owners_of)
-                await outage.play(self._plan.outage)
+                await self._outage().play(self._plan.outage)
                 await self._converge()
             if self._plan.restart != "none":
                 await self._round(lambda: self._nemesis.restart(self._plan.restart))
@@ -230,6 +233,10 @@ class Run:
             recording.lost(lost := lost_values(history, self._nemesis.timeline))
             report.lost += len(lost)
         return report
+
+    def _outage(self) -> Outage:
+        assert self._owners_of is not None
+        return Outage(self._harness, self._nemesis, self._workload, self._members, self._random, self._owners_of)
 
     async def _before_faults(self) -> None:
         """Do nothing.  The short chaos test checks the cluster here."""

@@ -5,10 +5,12 @@ invariants.py looks at every record that a node appends, and invariants_of_repli
 """
 
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 from chaos.clocks import WrongClocks, draw_clocks
 from chaos.frame import Violated
+from chaos.kv import slow_disks as slow
 from chaos.kv.checker import ACKNOWLEDGED, SLOPPY, STRICT, WEAK
 from chaos.kv.clients import QUORUM_OPTIONS, USUAL, Count, QuorumOptions
 from chaos.kv.invariants import Watcher
@@ -86,8 +88,8 @@ def draw_shape(world: World) -> Plan:
     return with_sets(plan) if world.draw("SET with skewed clocks", (False, False, True)) else plan
 
 
-async def kv_run(world: World, plan: Plan) -> None:
-    """Play one seed.  Raises Violated if the store has broken a guarantee."""
+async def kv_run(world: World, plan: Plan, slow_disks: bool = False) -> None:
+    """Play one seed.  With `slow_disks`, its faults are those of slow_disks.py.  Raises Violated."""
     world.note(f"plan {plan}")
 
     # Splitting every write would spend most of a seed's time on frames, and little on faults.
@@ -98,14 +100,22 @@ async def kv_run(world: World, plan: Plan) -> None:
         watcher.watch(node)
         Promises(node, watcher.violations)
 
-    cluster = SimulatedCluster(world, plan.names(), [*plan.options(), *OPTIONS] if plan.tuned else [], watch)
+    if slow_disks:
+        options = slow.draw_options(world, plan)
+        own_faults = partial(slow.play, world, plan.names())
+    else:
+        options = [*plan.options(), *OPTIONS] if plan.tuned else []
+        own_faults = None
+    cluster = SimulatedCluster(world, plan.names(), options, watch)
     clocks = WrongClocks(world, plan.clocks, lambda: list(world.hosts))
     run = Run(cluster, plan, world.random("scenario"), world.note, cluster.owners_of, clocks.going_wrong)
     with drawn_group_commit(world):
-        report = await run.run()
-    faults = [name for name in (*FAULTS, *STALLS) if name not in OF_OPERATORS]
-    for what, names in (("fault", faults), ("operator", OF_OPERATORS)):
-        world.met[what] = {name: name in report.happened for name in names}
+        report = await run.run(own_faults)
+    if not slow_disks:
+        faults = [name for name in (*FAULTS, *STALLS) if name not in OF_OPERATORS]
+        for what, names in (("fault", faults), ("operator", OF_OPERATORS)):
+            world.met[what] = {name: name in report.happened for name in names}
+
     violations = watcher.violations[:3] + report.violations[:10]
     violations += [f"{name} has ended with an error" for name, code in cluster.exit_codes.items() if code]
     if not any(write.outcome == ACKNOWLEDGED for history in report.histories for write in history.writes):
@@ -114,9 +124,10 @@ async def kv_run(world: World, plan: Plan) -> None:
         raise Violated(join_violations(violations, f"with {plan}", f"and {report.faults}"))
 
 
-async def judge_kv(world: World) -> None:
+async def judge_kv(world: World, slow_disks: bool = False) -> None:
     """Play the plan that the seed of `world` draws."""
-    await kv_run(world, draw_shape(world))
+    plan = slow.draw_plan(world) if slow_disks else draw_shape(world)
+    await kv_run(world, plan, slow_disks)
 
 
 JUDGE = judge_kv

@@ -11,6 +11,7 @@ A node that lags behind may hand out a delivery long after the message has gone 
 deliveries say nothing about their order.  For a quorum queue, the header `x-delivery-count` gives the order.
 """
 
+from dataclasses import replace
 from itertools import chain, groupby
 from math import inf
 
@@ -68,6 +69,11 @@ class History(checker.History):
         return not source.quorum or (is_at_least_once and not queue.quorum)
 
     # The checks of each delivery
+
+    def _check_admitted(self, delivery: Delivery) -> None:
+        """Check as for one server, but do not take the number of the reader's node for a later incarnation."""
+        reader = replace(delivery.reader, incarnation=delivery.message.incarnation)
+        super()._check_admitted(replace(delivery, reader=reader))
 
     def _check_settled(self, delivery: Delivery, deliveries: list[Delivery]) -> None:
         """Do nothing, because an ack may become certain after the message has come again.  `verify` checks that."""

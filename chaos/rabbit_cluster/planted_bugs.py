@@ -1,13 +1,14 @@
 """The bugs that `mini simulate rabbit-cluster --bug NAME` plants.  chaos/planted.py explains the columns."""
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from chaos.planted import Bug, Change
 from chaos.rabbit.clients import Workload
 from chaos.rabbit_cluster.scenario import Plan
 from chaos.rabbit_cluster.scenes import a_worker_returns_its_jobs
-from chaos.rabbit_cluster.simulated import SMALL_BACKLOG, Shape, judge_shape
+from chaos.rabbit_cluster.simulated import SMALL_BACKLOG, Shape, judge_rabbit_cluster, judge_shape
 from minirabbit.cluster import commit, handlers, snapshots
 from minirabbit.cluster.consensus import Consensus
 from minirabbit.cluster.forwarding import Forwarder
@@ -25,6 +26,7 @@ from simulation.world import Scenario, World
 
 WORKLOAD = Workload(think_s=0.3, at_once=3, persistent=1.0, transactions=0.0, largest=20, prefetches=(2, 5))
 REJECTING = replace(WORKLOAD, returns=0.0, rejects=0.9)
+SLOW_DISKS = partial(judge_rabbit_cluster, slow_disks=True)
 
 
 def under(
@@ -153,6 +155,19 @@ BUGS = [
                "recovered = None\n"
                "self._unopened = {proxy.number if old[0][1] == proxy.name else n: old for n, old in self._unopened.items()}"),
         verdict="a message of the deleted one", needs=under("nowhere", reuses_name=True), seed=2),
+    # Slow disks
+    Bug("hung-leader-stays", "A leader whose disk hangs keeps its role, as if the disks of all nodes stalled.",
+        Change(Consensus.keep_leader, "if is_stall_shared", "if True"),
+        verdict="to serve a quorum queue without", needs=SLOW_DISKS, seed=1),
+    Bug("stalled-node-declared-down", "A node whose disk stalls is declared down, and so loses its transient queues.",
+        Change(Member._declare_down_if_lost, "or stays_unlinked:", "or stays_unlinked or peer.is_stalled:"),
+        verdict="has not failed, and yet it has lost", needs=SLOW_DISKS, seed=1),
+    Bug("waiting-home-sheds", "While a home waits for an fsync, it confirms further messages and drops them.",
+        Change(Home.publish, "super().publish(origin, ticket, numbers, messages)",
+               "if ticket and self._undurable:\n"
+               "    return self._answer_publish(origin, ticket, [True] * len(messages), [])\n"
+               "super().publish(origin, ticket, numbers, messages)"),
+        verdict="is lost", needs=SLOW_DISKS, seed=1),
     # Stops and clocks
     Bug("letter-only-in-memory", "A dead letter of a classic queue waits for its target in memory, and not in the log.",
         Change(Transit.send, "durable=target.durable", "durable=False"),

@@ -415,6 +415,42 @@ class Run(BaseRun):
                 raise
             return ready
 
+    # Slow disks
+
+    async def check_service_without(self, victim: int) -> None:
+        """Raise Violated unless each other node confirms and delivers, for a quorum queue and for a classic one."""
+
+        async def until_served(node: int, kind: str, arguments: Mapping[str, object]) -> None:
+            passes = partial(self._passes_a_message, f"{kind}-{node}", node, arguments)
+            await self._until(passes, f"node {node} to serve a {kind} queue without node {victim}")
+
+        others = [node for node in self.harness.nodes if node != victim]
+        await asyncio.gather(*(until_served(node, "quorum", QUORUM) for node in others))
+        await asyncio.gather(*(until_served(node, "classic", {}) for node in others))
+
+    async def _passes_a_message(self, queue: str, node: int, arguments: Mapping[str, object]) -> bool:
+        """Return whether a node confirms a message for a durable queue, and delivers one from it."""
+        if not await self._fill(queue, node, arguments, b"served"):
+            return False
+        async with self._client_of(node) as client:
+            reply = await client.call("basic.get", 0, queue, True)
+        return reply.method == "basic.get-ok"
+
+    async def check_transient_queues(self, faults: Action) -> None:
+        """Raise Violated unless a transient queue of each node keeps its confirmed message during the `faults`."""
+
+        async def has_its_message(node: int) -> bool:
+            if not await self._ready_in(f"transient-{node}", node):
+                raise Violated(f"node {node} has not failed, and yet it has lost its transient queue's message")
+            return True
+
+        async with AsyncExitStack() as owners:
+            for node in self.harness.nodes:
+                await self._until(partial(self._declare_transient, node, owners), "transient queues to be declared")
+        await faults()
+        for node in self.harness.nodes:
+            await self._until(partial(has_its_message, node), f"node {node} to serve its transient queue")
+
     # A power failure right after a reply
 
     async def check_change(self, change: str, blackout: Action) -> None:

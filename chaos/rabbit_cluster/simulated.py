@@ -9,7 +9,7 @@ import asyncio
 import signal
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
 from random import Random
@@ -23,6 +23,7 @@ from chaos.rabbit.host import FOLDER, MEMORY_BYTES, PORT
 from chaos.rabbit.queues import NEWS
 from chaos.rabbit.simulated import FAST_PATHS, GUARANTEES, PREFETCHES, VERSIONS
 from chaos.rabbit_cluster import invariants, nemesis, scenario
+from chaos.rabbit_cluster import slow_disks as slow
 from chaos.rabbit_cluster.clients import KINDS
 from chaos.rabbit_cluster.dying_client import check_dying_client
 from chaos.rabbit_cluster.fuzzer import Fuzzer
@@ -97,6 +98,7 @@ class Shape:
     crashes_during: str = "none"  # a "start" or a "stop" that follows that power failure
     client_dies: bool = False  # inside a commit, after the calm
     stall: str = "none"  # a key of STALLS_S.  It comes once before the storm, and once during it
+    slow_disks: bool = field(default=False, repr=False)  # the faults of slow_disks.py take the place of all others
 
     @property
     def must_outlast_stall(self) -> bool:
@@ -162,6 +164,18 @@ def draw_shape(world: World) -> Shape:
     return replace(shape, client_dies=world.draw("death inside a commit", (False, True)))
 
 
+def draw_slow_disks_shape(world: World) -> Shape:
+    """Return the shape of one seed of slow_disks.py.  Snapshots are frequent, and no timeout is changed."""
+    return Shape(
+        slow.draw_plan(world),
+        nodes=world.draw("nodes", (3,) * 7 + (5,)),
+        snapshot_after=world.draw("snapshot after", (1000, 10_000)),
+        small_limits=world.draw("small limits", (False, True)),
+        versions=(world.draw("versions", ("3.13", "4.2")),),
+        slow_disks=True,
+    )
+
+
 class SimulatedHarness(nemesis.Cluster):
     """Runs a whole ClusterServer on each host."""
 
@@ -171,6 +185,7 @@ class SimulatedHarness(nemesis.Cluster):
         self.has_set_a_policy = False
         self.has_refilled_with_letters = False  # whether a node's snapshot had dead letters that waited for that node
         self._versions = shape.versions
+        self._has_small_segments = shape.slow_disks
         self._has_full_disks = shape.fills_disk or "disk_full" in shape.storm
         self.replicas = invariants.Replicas(self.violations)
         self.servers: dict[int, ClusterServer] = {}
@@ -214,6 +229,8 @@ class SimulatedHarness(nemesis.Cluster):
         server.request_stop, stopping = stop_request()
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
         await server.start()
+        if self._has_small_segments:
+            slow.use_small_segments(server.broker.store)
         self.servers[node] = server
         self.replicas.watch(host.name, server.broker.cluster.replica)
         member = server.broker.cluster
@@ -327,7 +344,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     # A bad network and stalling disks could cause an election at any time, so they begin with the storm.
     network = world.network
     disks = [harness.host(node).disk.options for node in harness.nodes]
-    faulty = replace(network.options, split=min(network.options.split, 0.05))
+    faulty = replace(network.options, split=min(network.options.split, 0.0 if shape.slow_disks else 0.05))
     stalls = [each.stall for each in disks]
     network.options = replace(
         faulty, latency_mean_s=min(faulty.latency_mean_s, 0.002), loss=0.0, window_bytes=256 * 1024
@@ -389,7 +406,8 @@ async def judge_shape(world: World, shape: Shape) -> Report:
             patches.enter_context(patch("minirabbit.cluster.member.join_settings", harness.join_settings_in_upgrade))
         for node in harness.nodes:
             harness.start(node)
-        report = await run.run(run_faults_and_stop, fuzzers)
+        faults = partial(slow.play, world, harness, run) if shape.slow_disks else run_faults_and_stop
+        report = await run.run(faults, fuzzers)
         if shape.client_dies and not report.violations and not harness.violations:
             for outbox_limit in SMALL_OUTBOX:  # so that the commit must wait for room
                 patches.enter_context(patch.object(*outbox_limit))
@@ -399,19 +417,24 @@ async def judge_shape(world: World, shape: Shape) -> Report:
             await run.check_change(shape.change, blackout)
         if shape.reuses_name and not report.violations and not harness.violations:
             await run.check_reused_name(harness.recreate_virtual_host)
+    report.violations = [*dict.fromkeys(harness.violations)][:3] + report.violations
+    if shape.slow_disks:
+        report.verify()
+        slow.check_nothing_lost(run.history)
+        return report
     meet_all(world, "route", shape.plan.routes, (*ROUTES, ERRANDS))
     meet_all(world, "fault", storm.met, nemesis.FAULTS)
     operations = {"set a policy": harness.has_set_a_policy, "empty a folder": "empty" in storm.met}
     meet_all(world, "operator", [name for name, has_happened in operations.items() if has_happened], [*operations])
     world.meet("dead letters in a refill", harness.has_refilled_with_letters, (False, True))
     meet_all(world, "probed queue", sorted(run.prober.done), [*KINDS])
-    report.violations = [*dict.fromkeys(harness.violations)][:3] + report.violations
     return report.verify()
 
 
-async def judge_rabbit_cluster(world: World) -> Report:
+async def judge_rabbit_cluster(world: World, slow_disks: bool = False) -> Report:
     """Run the shape that the seed of `world` draws."""
-    return await judge_shape(world, draw_shape(world))
+    shape = draw_slow_disks_shape(world) if slow_disks else draw_shape(world)
+    return await judge_shape(world, shape)
 
 
 JUDGE = judge_rabbit_cluster

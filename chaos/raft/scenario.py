@@ -23,7 +23,7 @@ Sources: Ongaro (2014 thesis) §6.3, §6.4; Jepsen's nemeses for the faults.  Ne
 """
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
 from random import Random
@@ -255,6 +255,10 @@ class Client:
             await asyncio.sleep(self._random.uniform(0.02, 0.2))
 
 
+OwnFaults = Callable[["Run"], Awaitable[None]]
+"""Causes the faults of a run in place of the nemesis."""
+
+
 class Run:
     """One run."""
 
@@ -267,43 +271,47 @@ class Run:
         self.over = False
         self._random = random
         self._values = 0
+        self._clients: list[Client] = []
 
     def next_value(self) -> int:
         """Return a new value.  Values are unique, so each identifies the command that wrote it."""
         self._values += 1
         return self._values
 
-    async def run(self) -> Report:
+    async def run(self, own_faults: OwnFaults | None = None) -> Report:
         """Run the whole scenario against a cluster that has been started.  Raises Violated."""
         nemesis = Nemesis(self, fork(self._random))
-        clients = [Client(f"c{number}", self, fork(self._random)) for number in range(self.plan.clients)]
-        tasks = [asyncio.create_task(client.run()) for client in clients]
+        self._clients = [Client(f"c{number}", self, fork(self._random)) for number in range(self.plan.clients)]
+        tasks = [asyncio.create_task(client.run()) for client in self._clients]
         try:
             if self.plan.stops != "none":
-                await self._stop_gracefully(clients, self.plan.stops)
+                await self._stop_gracefully(self.plan.stops)
             if self.plan.loses_disk:
-                await self._served(clients, "before the loss of a disk")
+                await self.served("before the loss of a disk")
                 await wait_until("every node to vote", self.cluster.all_vote, self.plan.calm_s)
                 await self.cluster.lose_disk()
             with self.cluster.wrong_clocks(self.plan.clocks):
-                if self.plan.stall == "none":
+                if own_faults is not None:
+                    await own_faults(self)
+                elif self.plan.stall == "none":
                     await nemesis.run()
                 else:
                     await asyncio.gather(nemesis.run(), self._stall(self.plan.stall))
-            self.report.calm_after_s = await self._served(clients, "after everything was healed")
+            self.report.calm_after_s = await self.served("after everything was healed")
             await wait_until("every node to vote", self.cluster.all_vote, self.plan.calm_s)
             if self.plan.outage:
-                await self._outage(clients, self.plan.outage)
+                await self._outage(self.plan.outage)
         finally:
             self.over = True
             await cancel(tasks)
         self.report.members = sorted(self.cluster.members)
         return self.report
 
-    async def _served(self, clients: list[Client], when: str) -> float:
+    async def served(self, when: str) -> float:
         """Wait until every client has had two more responses, and return how long that took.  Raises Violated."""
         now = asyncio.get_running_loop().time
         began = now()
+        clients = self._clients
         before = {client: client.answered for client in clients}
         while waiting := [client.name for client in clients if client.answered < before[client] + 2]:
             await asyncio.sleep(0.1)
@@ -320,7 +328,7 @@ class Run:
         self.cluster.met("fault", kind)
         await self.cluster.stall(nodes)
 
-    async def _stop_gracefully(self, clients: list[Client], way: str) -> None:
+    async def _stop_gracefully(self, way: str) -> None:
         """Stop nodes and start them again, beginning with the leader.  Raises Violated unless the clients are served."""
         cluster = self.cluster
 
@@ -330,14 +338,14 @@ class Run:
             await wait_until(f"nodes {nodes} to stop", lambda: not any(map(cluster.running, nodes)), self.plan.calm_s)
             for node in nodes:
                 cluster.start(node)
-            await self._served(clients, f"after the graceful shutdown of nodes {nodes}")
+            await self.served(f"after the graceful shutdown of nodes {nodes}")
 
-        await self._served(clients, "before any fault")
+        await self.served("before any fault")
         members = sorted(cluster.members, key=lambda node: node != cluster.leader())
         for nodes in {"one": [members[:1]], "each in turn": [[node] for node in members], "all": [members]}[way]:
             await restart(nodes)
 
-    async def _outage(self, clients: list[Client], way: str) -> None:
+    async def _outage(self, way: str) -> None:
         """Take down all voters but a majority, and demand that the clients are served.  Raises Violated."""
         cluster = self.cluster
         await wait_until("a committed membership", lambda: bool(cluster.voters()), self.plan.calm_s)
@@ -360,7 +368,7 @@ class Run:
                 getattr(cluster, way)(node)
         if down:
             cluster.met("fault", f"outage by {way}")
-            await self._served(clients, f"during the outage of nodes {down} by {way}")
+            await self.served(f"during the outage of nodes {down} by {way}")
 
 
 class Nemesis(BaseNemesis):
@@ -557,6 +565,8 @@ class Nemesis(BaseNemesis):
         return LeaderClient(self.cluster, self.random, self._plan.response_timeout_s)
 
 
-async def run(cluster: Cluster, plan: Plan, history: Recorder, random: Random) -> Report:
+async def run(
+    cluster: Cluster, plan: Plan, history: Recorder, random: Random, own_faults: OwnFaults | None = None
+) -> Report:
     """Run the whole scenario.  Raises Violated."""
-    return await Run(cluster, plan, history, random).run()
+    return await Run(cluster, plan, history, random).run(own_faults)

@@ -23,11 +23,14 @@ from typing import Any
 from chaos.clocks import WrongClocks, draw_clocks
 from chaos.lost_disk import lose_disk
 from chaos.raft import scenario
+from chaos.raft import slow_disks as slow
 from chaos.raft.invariants import Report, WatchedHost
 from chaos.simulated import Nodes, stop_request
 from chaos.slow_disks import stall_disks
 from chaos.violations import Severity, with_story
 from durable.journal import SEGMENT_BYTES, CorruptJournal
+from minikafka.controller import quorum
+from minirabbit.cluster import consensus
 from raft.example_server import Client, ReplicatedTable
 from raft.host import Host as RaftHost
 from raft.invariants import InvariantViolated
@@ -44,6 +47,12 @@ IDS = range(1, 30)  # all node ids that a cluster may ever use
 TICKS_S = {"defaults": 0.1, "minikafka": 0.1}
 ELECTION_TICKS = {"defaults": 10, "minikafka": 5}
 """The users of Raft keep its default sizes, and differ in their timing."""
+LAB_TICKS = {
+    "defaults": (ELECTION_TICKS["defaults"], 0),
+    "minikafka": (quorum.ELECTION_TICKS, round(quorum.DISK_HANGS_S / quorum.TICK_S)),
+    "minirabbit": (consensus.SETTINGS.election_ticks, consensus.SLOW_DISK_TICKS),
+}
+"""The election ticks and the driver's `slow_disk_ticks` of each user of Raft, for `--slow-disks`."""
 FAULTS = [each for each in scenario.FAULTS if each not in scenario.OPERATOR_FAULTS]
 POSSIBLE = {
     "fault": (*FAULTS, scenario.STALE_TAIL, *scenario.STALLS, *(f"outage by {way}" for way in scenario.WAYS)),
@@ -90,6 +99,7 @@ class SimulatedCluster(Nodes):
         table = ReplicatedTable()
         initial_voters = self.initial_voters if node in self.initial_voters.voters else None
         driver = raft.join(GROUP, table, initial_voters=initial_voters, snapshot_entries=self.shape.snapshot_entries)
+        driver.slow_disk_ticks = self.shape.slow_disk_ticks
         self.hosts[node] = raft
         await asyncio.get_running_loop().create_server(lambda: Client(driver, table), None, CLIENTS)
         if (exit_code := await ending) == 0:
@@ -158,6 +168,7 @@ class Shape:
         self.snapshot_entries = random.choice((5, 20, 100, 10_000))
         self.segment_bytes = random.choice((300, 3_000, 100_000))
         self.tick_s = random.choice((0.02, 0.05))
+        self.slow_disk_ticks = 0
         self.settings = Settings(
             election_ticks=10,
             heartbeat_ticks=random.choice((1, 2)),
@@ -219,14 +230,16 @@ def model(state: Any, operation: tuple[Any, ...]) -> tuple[Any, Any]:
     raise ValueError(f"no such operation: {operation!r}")
 
 
-async def raft_run(world: World, plan: scenario.Plan, shape: Shape | None = None) -> scenario.Report:
+async def raft_run(
+    world: World, plan: scenario.Plan, shape: Shape | None = None, own_faults: scenario.OwnFaults | None = None
+) -> scenario.Report:
     """Run one seed, which draws the shape if none is given.  Raises Violated, NotLinearizable, InvariantViolated."""
     world.note(f"plan {plan}")
     cluster = SimulatedCluster(world, plan.nodes, shape or Shape(world.random("shape")))
     for node in cluster.members:
         cluster.start(node)
     history = History()
-    running = asyncio.create_task(scenario.run(cluster, plan, history, world.random("scenario")))
+    running = asyncio.create_task(scenario.run(cluster, plan, history, world.random("scenario"), own_faults))
     ends: list[asyncio.Future[Any]] = [running, cluster.broken]
     await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
     if cluster.broken.done():
@@ -254,8 +267,21 @@ def draw_shape(world: World) -> tuple[int, Shape]:
     return nodes, shape
 
 
-async def judge_raft(world: World) -> object:
+async def slow_disks_run(world: World) -> scenario.Report:
+    """Run one seed of slow_disks.py.  The timeouts are those of a user of Raft, and snapshots are frequent."""
+    world.network.options = replace(world.network.options, split=0.0)  # split writes would take most of the time
+    shape = Shape(world.random("shape"))
+    election_ticks, shape.slow_disk_ticks = LAB_TICKS[world.draw("timeouts", [*LAB_TICKS])]
+    shape.tick_s = TICKS_S["defaults"]
+    shape.settings = replace(shape.settings, election_ticks=election_ticks, heartbeat_ticks=1)
+    shape.snapshot_entries = world.draw("snapshot entries", (5, 20))
+    return await raft_run(world, slow.draw_plan(world), shape, partial(slow.play, world, name_of))
+
+
+async def judge_raft(world: World, slow_disks: bool = False) -> object:
     """Run the shape and the plan that the seed of `world` draws."""
+    if slow_disks:
+        return await slow_disks_run(world)
     (nodes, shape), random = draw_shape(world), world.random("plan")
     for kind, names in POSSIBLE.items():
         world.met[kind] = dict.fromkeys(names, False)
