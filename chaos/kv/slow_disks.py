@@ -9,13 +9,14 @@ The nodes have the lab's timeouts, which are the defaults.  Their data files are
 import asyncio
 
 from chaos.kv.checker import SLOPPY, STRICT, WEAK
-from chaos.kv.clients import USUAL, QuorumOptions
+from chaos.kv.clients import USUAL, Count, QuorumOptions
 from chaos.kv.outage import Outage
 from chaos.kv.scenario import Plan
 from chaos.maintenance import DiskNemesis
 from simulation.world import World
 
 MOMENTS = {"a change of files": ".hint", "a merge": ".merged", "a save of node.state": "node.state"}
+VOTES: tuple[Count, ...] = (1, "quorum", "all")
 DISTURBANCES = 2
 BETWEEN_S = (0.0, 4.0)
 
@@ -31,7 +32,7 @@ def draw_plan(world: World) -> Plan:
         quorums=(USUAL, USUAL, WEAK, SLOPPY, STRICT),
         nodes=world.draw("nodes", (3, 4, 5)),
         n_val=world.draw("n_val", (1, 2, 3, 3)),
-        usual=(QuorumOptions(), QuorumOptions(world.draw("w", (1, "quorum", "all")))),
+        usual=(QuorumOptions(), QuorumOptions(world.draw("w", VOTES))),
         sync=world.draw("sync", ("everysec", "always")),
         file_size="1kb",
     )
