@@ -42,6 +42,8 @@ from minirabbit.resources.alarms import Alarms
 from minirabbit.resources.machine import SteadyClock
 from minirabbit.settings.options import OPTIONS
 from minirabbit.settings.typed_settings import RabbitSettings
+from minirabbit.store.contract import Store
+from minirabbit.store.message_log import MessageLog
 from serving.listener import Tcp
 from serving.readers import read_arguments
 from simulation.world import Host, World
@@ -50,6 +52,7 @@ UNTIL_S = 900.0
 CLUSTER_PORT = 25672
 ROUTES = (NEWS, "nowhere", *DIRECT)
 SMALL_BACKLOG = 200_000  # more than the clients ever leave in the queues
+SMALL_SEGMENT_BYTES = 2000
 FULL_DISK_S = 3.0
 ABSENCE_S = 20.0  # at most
 ABSENCES = ("stop", "kill", "power_loss")
@@ -176,6 +179,13 @@ def draw_slow_disks_shape(world: World) -> Shape:
     )
 
 
+def _use_small_segments(store: Store) -> None:
+    """Let the message log of a node's classic queues change and compact its files often."""
+    assert isinstance(store, MessageLog)
+    store.segment_bytes = SMALL_SEGMENT_BYTES
+    store.look_every_s = 1.0
+
+
 class SimulatedHarness(nemesis.Cluster):
     """Runs a whole ClusterServer on each host."""
 
@@ -230,7 +240,7 @@ class SimulatedHarness(nemesis.Cluster):
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, server.request_stop)
         await server.start()
         if self._has_small_segments:
-            slow.use_small_segments(server.broker.store)
+            _use_small_segments(server.broker.store)
         self.servers[node] = server
         self.replicas.watch(host.name, server.broker.cluster.replica)
         member = server.broker.cluster

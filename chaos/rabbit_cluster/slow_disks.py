@@ -17,14 +17,11 @@ from chaos.rabbit.queues import NEWS
 from chaos.rabbit_cluster.nemesis import Cluster
 from chaos.rabbit_cluster.queues import DIRECT, ERRANDS
 from chaos.rabbit_cluster.scenario import Plan, Run
-from minirabbit.store.contract import Store
-from minirabbit.store.message_log import MessageLog
 from simulation.world import World
 
 WITH_CLASSIC_QUEUES = (NEWS, "fresh", "pledges", "chores", ERRANDS)
 OTHER_ROUTES = tuple(route for route in DIRECT if route not in (*WITH_CLASSIC_QUEUES, "gifts"))
 MOMENTS = {"a snapshot": ".snapshot", "a write to the message log": ".messages", "a compaction": ".messages.new"}
-SEGMENT_BYTES = 2000
 BETWEEN_S = (0.0, 4.0)
 
 
@@ -40,13 +37,6 @@ def draw_plan(world: World) -> Plan:
     )
     routes = (world.draw("classic route", WITH_CLASSIC_QUEUES), world.draw("other route", OTHER_ROUTES))
     return Plan(routes=routes, consumers=1, workload=workload)
-
-
-def use_small_segments(store: Store) -> None:
-    """Let the message log of a node's classic queues change and compact its files often."""
-    assert isinstance(store, MessageLog)
-    store.segment_bytes = SEGMENT_BYTES
-    store.look_every_s = 1.0
 
 
 async def play(world: World, cluster: Cluster, run: Run) -> None:
