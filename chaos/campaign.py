@@ -20,7 +20,7 @@ from pathlib import Path
 from textwrap import fill, indent
 
 from chaos import failed_seeds, mechanisms
-from chaos.guarantees import GUARANTEES
+from chaos.guarantees import GUARANTEES, WITH_SLOW_DISKS
 from chaos.planted import Bug, judge_planted, search_from
 from chaos.printing import wrapped
 from chaos.story import tell
@@ -108,7 +108,9 @@ def _print_failures(name: str, failures: list[SeedResult], twice: bool) -> None:
 
 
 def _print_guarantees(name: str) -> None:
-    guarantees = GUARANTEES.get(name.split()[0], ())
+    server, *options = name.split()
+    table = WITH_SLOW_DISKS if "--slow-disks" in options else GUARANTEES
+    guarantees = table.get(server, ())
     sys.stdout.flush()
     print("\nGuarantees that held:", *(f"  {guarantee}" for guarantee in guarantees), sep="\n", file=sys.stderr)
 

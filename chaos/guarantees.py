@@ -89,3 +89,19 @@ GUARANTEES = {
         "Every shopper got a response after the last fault.",
     ),
 }
+
+NO_LOSS = "While no node failed, no acknowledged write was lost."
+PROGRESS = "While one disk hung, the cluster served again."
+WITH_SLOW_DISKS = {
+    "redis-ha": (NO_LOSS, PROGRESS),
+    "redis-cluster": (NO_LOSS, PROGRESS),
+    "raft": (NO_LOSS, PROGRESS),
+    "kafka": (
+        "While no node failed, no record with acks=all was lost.",
+        "Where no segment rolled or was compacted, that also held for acks=1.",
+        PROGRESS,
+    ),
+    "rabbit-cluster": (NO_LOSS, PROGRESS),
+    "kv": (NO_LOSS, PROGRESS),
+}
+"""The guarantees of the runs with `--slow-disks`."""

@@ -153,16 +153,16 @@ redis = command(
     "redis", simulated_redis.judge_miniredis, simulated_redis.UNTIL_S, REDIS_APPENDFSYNC, STRESS,
     help="Crashes, power failures, pauses and network faults.  All data is read back after each.")
 redis_ha = command(
-    "redis-ha", simulated_redis_ha.judge_redis_ha, simulated_redis_ha.UNTIL_S,
+    "redis-ha", simulated_redis_ha.judge_redis_ha, simulated_redis_ha.UNTIL_S, SLOW_DISKS,
     help="A master, its replicas and sentinels crash, lose power, freeze and are partitioned, while clients write.")
 redis_cluster = command(
-    "redis-cluster", simulated_redis_cluster.judge_redis_cluster, simulated_redis_cluster.UNTIL_S,
+    "redis-cluster", simulated_redis_cluster.judge_redis_cluster, simulated_redis_cluster.UNTIL_S, SLOW_DISKS,
     help="The nodes of a Redis Cluster crash, lose power, freeze and are partitioned, while slots move and clients write.")
 raft = command(
-    "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, seeds=500,
+    "raft", simulated_raft.judge_raft, simulated_raft.UNTIL_S, SLOW_DISKS, seeds=500,
     help="Crashes, power failures, pauses, network partitions, slow disks and clock drift, during membership changes.")
 kafka = command(
-    "kafka", simulated_kafka.judge_kafka, simulated_kafka.UNTIL_S, TRANSACTIONS, MOVES,
+    "kafka", simulated_kafka.judge_kafka, simulated_kafka.UNTIL_S, TRANSACTIONS, MOVES, SLOW_DISKS,
     help="Crashes, power failures, pauses, network partitions, slow disks, clock drift, rolling restarts, and lost or "
     "restored data folders.  Every log is read back.")
 rabbit = command(
@@ -170,10 +170,10 @@ rabbit = command(
     help="Crashes, power failures, graceful shutdowns, pauses, network faults, failing disks, alarms and admin "
     "operations.  Every queue is drained.")
 rabbit_cluster = command(
-    "rabbit-cluster", simulated_rabbit_cluster.judge_rabbit_cluster, simulated_rabbit_cluster.UNTIL_S,
+    "rabbit-cluster", simulated_rabbit_cluster.judge_rabbit_cluster, simulated_rabbit_cluster.UNTIL_S, SLOW_DISKS,
     help="Three or five nodes crash, lose power or their folder, freeze and are partitioned, while clients use them all.")
 kv = command(
-    "kv", simulated_kv.judge_kv, simulated_kv.UNTIL_S,
+    "kv", simulated_kv.judge_kv, simulated_kv.UNTIL_S, SLOW_DISKS,
     help="One to six nodes that crash, lose disks, are partitioned, join and leave, while clients write the same keys.")
 lb = command(
     "lb", simulated_lb.judge_lb, simulated_lb.UNTIL_S,

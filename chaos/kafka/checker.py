@@ -107,7 +107,7 @@ class History:
         return [each.moment() for each in later[:1]]
 
     def promise_acks_of_one(self, holds: bool) -> None:
-        """Set whether a record with acks=1 counts as acknowledged.  It does while brokers only shut down gracefully."""
+        """Set whether a record with acks=1 counts as acknowledged.  It does while no broker fails or falls silent."""
         self.acks_of_one_count = holds
 
     def producer(self, name: str, partition: int, idempotent: bool) -> Sent:

@@ -178,7 +178,7 @@ async def judge_shape(world: World, shape: Shape) -> Report:
     with drawn_group_commit(world):
         run = Run(SimulatedHarness(world, shape), shape.plan)
         if shape.slow_disks:
-            return await run.run(SlowDisks(world, run, shape.slow_disks).play)
+            return await run.run(SlowDisks(world, run.admin, run.clients, shape.slow_disks).play)
         report = await run.run()
     meet_all(world, "fault", shape.plan.storm, FAULTS)
     meet_all(world, "operator", shape.plan.operations, OPERATIONS)

@@ -28,7 +28,7 @@ MAINTENANCE = ("none", "none", "BGSAVE", "BGSAVE", "BGREWRITEAOF", "SAVE")
 RUSH_S = 0.15
 SETTLED_WITHIN_S = 120.0
 LONG_TIMEOUT_S = 600.0
-"""Of a client that outwaits every fault.  Only such a client gets the replies that an old master has held back."""
+"""A client with this timeout outwaits every fault.  Only such a client gets the replies that an old master has held back."""
 
 
 def draw_rounds(world: World) -> tuple[str, ...]:

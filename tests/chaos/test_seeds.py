@@ -9,6 +9,7 @@ from unittest.mock import patch
 
 import pytest
 
+from chaos.guarantees import WITH_SLOW_DISKS
 from cli.simulate import simulate
 from simulation.disk import SimulatedDisk
 from simulation.runner import run_seed
@@ -35,6 +36,7 @@ SEEDS = {
     "redis --stress memory": range(6, 8),
     "redis-cluster": range(5, 13),
     "redis-ha": range(5, 9),
+    **{f"{name} --slow-disks": range(1, 3) for name in WITH_SLOW_DISKS},
 }
 
 
@@ -59,7 +61,7 @@ def cases():
     """Yield the words and the seed of each run.  A thorough run tries four times as many seeds."""
     for words, seeds in SEEDS.items():
         first, *others = range(seeds.start, seeds.start + len(seeds) * (4 if THOROUGH else 1))
-        yield pytest.param(words, first)
+        yield pytest.param(words, first, marks=[pytest.mark.slow] if "--slow-disks" in words else [])
         yield from (pytest.param(words, seed, marks=pytest.mark.slow) for seed in others)
 
 
@@ -103,6 +105,11 @@ def test_a_follower_may_keep_a_segment_that_is_larger_than_its_leaders(monkeypat
 
 def test_every_simulation_has_seeds_here():
     assert {words.split()[0] for words in SEEDS} == set(simulate.commands)
+
+
+def test_every_simulation_with_slow_disks_has_its_guarantees():
+    options = {name: [option.name for option in command.params] for name, command in simulate.commands.items()}
+    assert {name for name in options if "slow_disks" in options[name]} == set(WITH_SLOW_DISKS)
 
 
 REPLAY_ALL = """
