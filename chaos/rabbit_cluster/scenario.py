@@ -428,9 +428,18 @@ class Run(BaseRun):
         await asyncio.gather(*(until_served(node, "quorum", QUORUM) for node in others))
         await asyncio.gather(*(until_served(node, "classic", {}) for node in others))
 
-    async def _passes_a_message(self, queue: str, node: int, arguments: Mapping[str, object]) -> bool:
+    async def leave_waste(self, node: int, waste_bytes: int) -> None:
+        """Let the message log of a node hold one small message among settled large ones, so that it is compacted soon."""
+        keeps = partial(self._fill, f"kept-{node}", node, {}, b"kept")
+        passes = partial(self._passes_a_message, f"waste-{node}", node, {}, bytes(waste_bytes))
+        for step in (keeps, passes, passes):
+            await self._until(step, f"node {node} to serve a classic queue")
+
+    async def _passes_a_message(
+        self, queue: str, node: int, arguments: Mapping[str, object], body: bytes = b"served"
+    ) -> bool:
         """Return whether a node confirms a message for a durable queue, and delivers one from it."""
-        if not await self._fill(queue, node, arguments, b"served"):
+        if not await self._fill(queue, node, arguments, body):
             return False
         async with self._client_of(node) as client:
             reply = await client.call("basic.get", 0, queue, True)

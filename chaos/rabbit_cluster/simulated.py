@@ -52,7 +52,6 @@ UNTIL_S = 900.0
 CLUSTER_PORT = 25672
 ROUTES = (NEWS, "nowhere", *DIRECT)
 SMALL_BACKLOG = 200_000  # more than the clients ever leave in the queues
-SMALL_SEGMENT_BYTES = 2000
 FULL_DISK_S = 3.0
 ABSENCE_S = 20.0  # at most
 ABSENCES = ("stop", "kill", "power_loss")
@@ -182,7 +181,7 @@ def draw_slow_disks_shape(world: World) -> Shape:
 def _use_small_segments(store: Store) -> None:
     """Let the message log of a node's classic queues change and compact its files often."""
     assert isinstance(store, MessageLog)
-    store.segment_bytes = SMALL_SEGMENT_BYTES
+    store.segment_bytes = slow.SEGMENT_BYTES
     store.look_every_s = 1.0
 
 

@@ -22,6 +22,7 @@ from simulation.world import World
 WITH_CLASSIC_QUEUES = (NEWS, "fresh", "pledges", "chores", ERRANDS)
 OTHER_ROUTES = tuple(route for route in DIRECT if route not in (*WITH_CLASSIC_QUEUES, "gifts"))
 MOMENTS = {"a snapshot": ".snapshot", "a write to the message log": ".messages", "a compaction": ".messages.new"}
+SEGMENT_BYTES = 2000
 BETWEEN_S = (0.0, 4.0)
 
 
@@ -55,6 +56,7 @@ async def _disturb_and_hang(world: World, cluster: Cluster, run: Run) -> None:
     run.history.first_fault_at = run.now()
     for _ in range(world.draw("disturbances", (1, 1, 1, 2))):
         node = victim(random.choice(("leader", "follower")), await run.until_stable())
+        await run.leave_waste(node, SEGMENT_BYTES)
         await nemesis.disturb(cluster.host_name(node))
         await asyncio.sleep(random.uniform(*BETWEEN_S))
 
