@@ -62,7 +62,7 @@ BUGS = [
         Change(Doubt.confirmed_offset, "if not witnesses:", "if True:"),
         verdict="without a cause", needs=_with_slow_disks("pause"), seed=3),
     Bug("bus-ignores-hung-disk", "A master whose disk hangs still answers on the bus, so nobody replaces it.",
-        Change(Inbound.put, "not self.server.gate.is_stuck", "True"),
+        Change(Inbound.put, "not self.bus.gives_way", "True"),
         verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=1),
 ]
 # fmt: on

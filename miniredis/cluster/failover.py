@@ -251,6 +251,7 @@ class Failover:
         logger.info("Manual failover requested by replica %s", replica.id)
         self.manual = Manual(self.engine.monotonic_ms() + 2 * MANUAL_MS, replica)
         self.engine.pause.set_for_failover(True)
+        self.engine.replication.doubt.ask_witnesses()  # now, since it moves the offset that the replica is about to be told
         self.cluster.gossip.ping(replica)
 
     def _has_caught_up(self) -> bool:
