@@ -306,7 +306,7 @@ BUGS = [
         Change(hand_over, "lagging_followers(broker)", "()"),
         verdict="is lost", needs=without_transactions(stopped_in_turn), seed=5),
     Bug("stall-leaves-followers-behind", "A leader whose disk hangs gives way, although its followers' disks hang too.",
-        Change(checkpoint_or_give_way, "await _wait_for_followers(broker, checkpoint)", "pass"),
+        Change(checkpoint_or_give_way, "await _wait_for_followers(broker, alive, checkpoint)", "pass"),
         verdict="acknowledged at offset .* is lost", needs=only_slow_disks, seed=16),
 
     # Leader epochs

@@ -89,7 +89,8 @@ def leaders_ahead(broker: Broker) -> set[int]:
 def may_be_elected(broker: Broker, partition: Partition, replica: int) -> bool:
     """Return whether `replica` is in sync, is about to be, or is an eligible leader replica."""
     registration = broker.image.partition(partition.topic_id, partition.index)
-    is_eligible = registration is not None and replica in registration.elr
+    # The leader learns of a smaller in-sync set before the image shows who has become eligible by it.
+    is_eligible = registration is not None and replica in (*registration.isr, *registration.elr)
     return partition.waits_for(replica, broker.now_ms()) or is_eligible
 
 

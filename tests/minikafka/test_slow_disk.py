@@ -1,10 +1,12 @@
 """A disk that stalls causes no election and no fencing, and a broker whose disk hangs for good is replaced."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
 from chaos.slow_disks import stall_disks, stalled_disks
+from minikafka.cluster.handover import may_be_elected
 from minikafka.controller.quorum import DISK_HANGS_S
 from minikafka.groups import offsets
 from minikafka.records.batch import build_batch
@@ -242,6 +244,37 @@ def test_a_hung_leader_does_not_wait_for_a_dead_follower_that_is_still_eligible(
         nodes.world.stall_disk("n2")
         assert (await (await nodes.connect(2)).produce("pair", b"value", acks=1)).error_code == ErrorCode.NONE
         await until_replaced(nodes)
+
+    with_four_nodes(story)
+
+
+@pytest.mark.parametrize("each_leads", [False, True], ids=["the followers give way", "the followers wait too"])
+def test_a_stall_of_all_brokers_beside_a_healthy_controller_loses_no_record_with_acks_of_one(each_leads):
+    """The followers leave the in-sync set then, but stay eligible."""
+
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        await create_on(nodes, "of-3", (3, 4, 2), min_insync_replicas="2")
+        await create_on(nodes, "of-4", (4, 2, 3), min_insync_replicas="2")
+        with stalled_disks(nodes.world, ["n2", "n3", "n4"]):
+            for id in (3, 4) * 2 if each_leads else ():
+                await (await nodes.connect(id)).produce(f"of-{id}", b"value", acks=1)
+                await asyncio.sleep(0.5)
+            acknowledged = await write_until_refused(nodes, 2)
+            await asyncio.sleep(40)
+        await asyncio.sleep(10)
+        assert [end_at(nodes, id) for id in (2, 3, 4)] == [acknowledged[-1] + 1] * 3
+
+    with_four_nodes(story)
+
+
+def test_a_follower_may_be_elected_until_the_image_shows_where_it_has_gone_from_the_in_sync_set():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        broker = nodes.node[2].broker
+        partition = broker.partition_named("t", 0)
+        with patch.object(partition, "waits_for", return_value=False):  # as just after the controller's response
+            assert may_be_elected(broker, partition, 3)
 
     with_four_nodes(story)
 
