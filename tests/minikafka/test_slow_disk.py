@@ -7,6 +7,7 @@ import pytest
 
 from chaos.slow_disks import stall_disks, stalled_disks
 from minikafka.cluster.handover import may_be_elected
+from minikafka.cluster.hung_disk import ELIGIBLE_S
 from minikafka.controller.quorum import DISK_HANGS_S
 from minikafka.groups import offsets
 from minikafka.records.batch import build_batch
@@ -264,6 +265,19 @@ def test_a_stall_of_all_brokers_beside_a_healthy_controller_loses_no_record_with
             await asyncio.sleep(40)
         await asyncio.sleep(10)
         assert [end_at(nodes, id) for id in (2, 3, 4)] == [acknowledged[-1] + 1] * 3
+
+    with_four_nodes(story)
+
+
+def test_a_hung_leader_gives_up_an_eligible_follower_that_has_died_during_the_stall():
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        await create_on(nodes, "pair", (2, 4), min_insync_replicas="2")
+        nodes.world.stall_disk("n2")
+        await asyncio.sleep(8)
+        await nodes.kill(4)
+        assert (await (await nodes.connect(2)).produce("pair", b"value", acks=1)).error_code == ErrorCode.NONE
+        await until_replaced(nodes, DISK_HANGS_S + ELIGIBLE_S)
 
     with_four_nodes(story)
 
