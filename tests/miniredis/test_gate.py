@@ -74,6 +74,21 @@ async def test_all_that_a_sentinel_asks_is_answered(cluster, fast_paths, is_full
         assert await reply_of(sentinel) != WAITS, line
 
 
+@simulated
+async def test_a_message_does_not_pass_with_the_reply_to_a_ping(cluster):
+    """A postponed pipeline may publish it just before the end of the turn in which the PING came."""
+    node = await cluster.node("a", "appendonly yes")
+    subscriber = await node.client()
+    await subscriber.call("SUBSCRIBE", "news")
+    await begin_stall(cluster, node)
+
+    (session,) = node.server.engine.pubsub.channels[b"news"]
+    session.connection.data_received(b"PING\r\n")
+    node.server.engine.pubsub.publish(b"news", b"the job is stored")
+    node.server._end_turn()
+    assert await reply_of(subscriber) == WAITS
+
+
 @pytest.mark.parametrize(
     "reads",
     [
