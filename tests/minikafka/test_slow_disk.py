@@ -277,7 +277,25 @@ def test_a_hung_leader_gives_up_an_eligible_follower_that_has_died_during_the_st
         await asyncio.sleep(8)
         await nodes.kill(4)
         assert (await (await nodes.connect(2)).produce("pair", b"value", acks=1)).error_code == ErrorCode.NONE
-        await until_replaced(nodes, DISK_HANGS_S + ELIGIBLE_S)
+        await until_replaced(nodes, 2 * DISK_HANGS_S + ELIGIBLE_S)
+
+    with_four_nodes(story)
+
+
+def test_the_wait_for_eligible_followers_begins_only_when_they_have_left_the_in_sync_set():
+    """Nobody can leave it while the controller's disk stalls too."""
+
+    async def story(nodes):
+        await with_a_leader_that_is_no_controller(nodes, min_insync_replicas="2")
+        with stalled_disks(nodes.world, ["n2"]):
+            with stalled_disks(nodes.world, ["n3", "n4"]):
+                with stalled_disks(nodes.world, ["n1"]):
+                    acknowledged = await write_until_refused(nodes, 2)
+                    await asyncio.sleep(ELIGIBLE_S + 10)
+                await asyncio.sleep(3)
+            await asyncio.sleep(2)
+        await asyncio.sleep(10)
+        assert [end_at(nodes, id) for id in (2, 3, 4)] == [acknowledged[-1] + 1] * 3
 
     with_four_nodes(story)
 
