@@ -91,7 +91,7 @@ _TEST_FILES = {
     "expiry": ["miniredis/keyspace/test_expiry.py"],
     "pub/sub": ["miniredis/commands/test_pubsub.py"],
     "append-only file": ["miniredis/persistence/test_aof.py"],
-    "snapshots": ["miniredis/persistence/test_snapshotter.py", "miniredis/persistence/test_rdb.py"],
+    "snapshots": ["miniredis/persistence/test_snapshotter.py", "miniredis/rdb/test_snapshots.py"],
     "replication": [
         "miniredis/replication/test_master.py",
         "miniredis/replication/test_resyncs.py",

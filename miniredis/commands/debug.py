@@ -18,7 +18,7 @@ from miniredis.errors import NoSuchKey, RedisError, wrong_subcommand
 from miniredis.keyspace import digest
 from miniredis.keyspace.glob import matches
 from miniredis.numbers import INT64_MAX, integer, parse_float, parse_integer
-from miniredis.persistence.dump import FOOTER, dump
+from miniredis.rdb.dump import FOOTER, dump
 from miniredis.replication.history import NO_ID
 from miniredis.settings.option_kinds import memory_size
 from miniredis.values import encoding

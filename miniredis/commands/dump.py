@@ -1,6 +1,6 @@
 """DUMP and RESTORE: one value as bytes, which can be restored here or on another server, also on a real Redis.
 
-`persistence/dump.py` describes the format.
+`rdb/dump.py` describes the format.
 """
 
 from typing import TYPE_CHECKING
@@ -9,10 +9,10 @@ from miniredis.command import DENYOOM, READONLY, WRITE, command
 from miniredis.commands.options import named_options
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import INT64_MAX, INT64_MIN, integer
-from miniredis.persistence.corruption import Corrupt
-from miniredis.persistence.dump import Unsupported, is_intact, load
-from miniredis.persistence.dump import dump as payload_of
-from miniredis.persistence.rdb_writer import Encoding
+from miniredis.rdb.corruption import Corrupt
+from miniredis.rdb.dump import Unsupported, is_intact, load
+from miniredis.rdb.dump import dump as payload_of
+from miniredis.rdb.writer import Encoding
 from miniredis.values.indexing import index_if_large
 from miniredis.wire.replies import OK, Status
 

@@ -12,8 +12,8 @@ from miniredis.errors import Busy, RedisError, wrong_subcommand
 from miniredis.introspection.help import add_help
 from miniredis.keyspace.glob import matches
 from miniredis.numbers import integer
-from miniredis.persistence.dump import dump_libraries, is_intact, load_libraries
-from miniredis.persistence.rdb_writer import Encoding
+from miniredis.rdb.dump import dump_libraries, is_intact, load_libraries
+from miniredis.rdb.writer import Encoding
 from miniredis.scripting.functions import Function, Library
 from miniredis.scripting.shebang import FLAGS
 from miniredis.wire.replies import OK, SetReply, Status

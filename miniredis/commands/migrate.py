@@ -12,8 +12,8 @@ from miniredis.command import DENYOOM, WRITE, Flag, command
 from miniredis.commands.dump import restore
 from miniredis.errors import RedisError, SyntaxFault
 from miniredis.numbers import integer, parse_integer
-from miniredis.persistence.dump import dump
-from miniredis.persistence.rdb_writer import Encoding
+from miniredis.rdb.dump import dump
+from miniredis.rdb.writer import Encoding
 from miniredis.wire.replies import Status
 from miniredis.wire.requests import Request
 

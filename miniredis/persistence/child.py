@@ -9,9 +9,10 @@ from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from miniredis.persistence import rdb
 from miniredis.persistence.contract import PersistenceState
-from miniredis.persistence.snapshotter import Progress, RunningSnapshot, Snapshotter
+from miniredis.persistence.snapshotter import RunningSnapshot, Snapshotter
+from miniredis.rdb import snapshots
+from miniredis.rdb.snapshots import Progress
 
 if TYPE_CHECKING:
     from miniredis.engine import Engine
@@ -86,4 +87,4 @@ def snapshot_bytes(
     """Yield an RDB file of all data, in the configured version.  `base` marks it as the base of a log."""
     position = None if base else engine.replication.position()
     version = engine.settings.rdb_version
-    return rdb.snapshot(engine, version=version, aof_base=base, progress=progress, position=position, parts=parts)
+    return snapshots.snapshot(engine, version=version, aof_base=base, progress=progress, position=position, parts=parts)

@@ -27,7 +27,8 @@ from typing import NoReturn
 
 from durable.disk import Disk, File
 from durable.real_disk import RealDisk
-from miniredis.persistence.snapshotter import Chunks, Done, Progress, RunningSnapshot
+from miniredis.persistence.snapshotter import Chunks, Done, RunningSnapshot
+from miniredis.rdb.snapshots import Progress
 from serving.system import die_with_parent, highest_descriptor
 
 # The bytes written between two lines of progress, and between two fsyncs.  A single fsync at the end would keep the disk

@@ -14,19 +14,10 @@ import asyncio
 import errno
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Protocol
 
 from durable.disk import Disk, DiskError, File
-
-
-@dataclass(slots=True)
-class Progress:
-    """How far a snapshot has come."""
-
-    keys: int = 0
-    bytes: int = 0
-
+from miniredis.rdb.snapshots import Progress
 
 Chunks = Callable[[Progress], Iterator[bytes]]
 """Yields the bytes of the file; counts the keys in the Progress it is given, as it goes."""

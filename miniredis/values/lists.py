@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import islice
 
-from miniredis.persistence import listpack, quicklist
+from miniredis.rdb import listpack, quicklist
 from miniredis.settings.typed_settings import RedisSettings
 
 ENTRY_MIN = 2  # bytes that an element takes at least

@@ -13,7 +13,7 @@ Redis stores a block as a listpack, and begins a new block when the listpack is 
 end, because `MAXLEN ~` removes whole blocks only.  So a block here counts how large its listpack would be, and ends at
 the same entry.
 
-Source: Redis 7.2 `t_stream.c`, streamAppendItem.  Next: streams.py; persistence/rdb_streams.py draws the listpack.
+Source: Redis 7.2 `t_stream.c`, streamAppendItem.  Next: streams.py; rdb/streams.py draws the listpack.
 """
 
 import marshal
@@ -27,7 +27,7 @@ from typing import Self
 from cramjam import lz4
 
 from miniredis.numbers import INT64_MAX, INT64_MIN
-from miniredis.persistence.listpack import EMPTY_SIZE, entry_size, integer_size
+from miniredis.rdb.listpack import EMPTY_SIZE, entry_size, integer_size
 from miniredis.values.stream_ids import PART_MAX, SEQUENCE_BITS, StreamId
 from miniredis.wire.replies import ARRAY_HEADERS, BULK_HEADERS, decode_nested, encode2
 

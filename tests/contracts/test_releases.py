@@ -13,7 +13,7 @@ import pytest
 from kvstore.wire import peer
 from minikafka.controller.image import APPLY
 from minikafka.records.metadata import NoOpRecord
-from miniredis.persistence import rdb_format
+from miniredis.rdb import format as rdb_format
 from raft.messages import MESSAGE_NUMBERS, HardState
 from ratelimit.limit import VARIANTS
 from tests.contracts.cases import Exempt

@@ -7,8 +7,9 @@ from unittest.mock import Mock
 import pytest
 
 from miniredis.keyspace import glob
-from miniredis.persistence import aof, listpack, rdb
-from miniredis.persistence.rdb_reader import RdbReader
+from miniredis.persistence import aof
+from miniredis.rdb import listpack, snapshots
+from miniredis.rdb.reader import RdbReader
 from miniredis.values import indexing
 from miniredis.wire import requests
 from miniredis.wire.before_auth import LimitedReader
@@ -101,8 +102,8 @@ def test_a_copied_restored_or_loaded_collection_has_an_index_of_its_own(redis, k
     redis(remove, key, 0, 1)
     assert_indexed(redis, b"copied")
     assert_indexed(redis, b"restored")
-    reader = RdbReader(BytesIO(b"".join(rdb.snapshot(redis.engine))).read, redis.engine.settings)
-    list(rdb.Loading(redis.engine, reader, replace=True).steps())
+    reader = RdbReader(BytesIO(b"".join(snapshots.snapshot(redis.engine))).read, redis.engine.settings)
+    list(snapshots.Loading(redis.engine, reader, replace=True).steps())
     assert_indexed(redis, key)
 
 

@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 
-from miniredis.persistence.rdb import snapshot
+from miniredis.rdb.snapshots import snapshot
 from miniredis.settings.options import OPTIONS
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.persistence.test_rdb import loaded
+from tests.miniredis.rdb.test_snapshots import loaded
 from tests.oracles.comparer import compare, judge
 from tests.oracles.files_of_7_4 import KEYS, contents, fill
 from tests.oracles.generators import hash_expiry

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import pytest
 
 from miniredis.persistence.aof_reader import AofError
-from miniredis.persistence.rdb_format import RdbRefused
+from miniredis.rdb.format import RdbRefused
 from miniredis.replication.replica import REFUSAL_WAIT_S
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.persistence.test_aof_reader import replay
-from tests.miniredis.persistence.test_rdb import loaded
+from tests.miniredis.rdb.test_snapshots import loaded
 from tests.miniredis.replication.harness import Harness, snapshot_of
 from tests.miniredis.replication.test_replica import commands, with_length
 from tests.oracles.comparer import compare, judge

@@ -6,8 +6,8 @@ from importlib import import_module
 
 from chaos.planted import Change
 from miniredis.commands import hash_expiry
-from miniredis.persistence import rdb, rdb_streams
 from miniredis.process.host import ShutdownOptions
+from miniredis.rdb import snapshots, streams
 from miniredis.sentinel import saved_state
 from tests.contracts.twins.twin import KILL, Twin
 from tests.miniredis.persistence.persistent_engine import Server
@@ -199,12 +199,12 @@ PLANTED_BUGS = {
     "a base has no functions": (
         RewrittenLog,
         3,
-        Change(rdb.snapshot, "if with_functions", "if not aof_base"),
+        Change(snapshots.snapshot, "if with_functions", "if not aof_base"),
     ),
     "a stream forgets what it has deleted": (
         Snapshot,
         2,
-        Change(rdb_streams.read_stream, "stream.max_deleted_id =", "_ ="),
+        Change(streams.read_stream, "stream.max_deleted_id =", "_ ="),
     ),
     "a sentinel forgets its vote": (
         OneSentinel,

@@ -1,7 +1,7 @@
 import pytest
 
-from miniredis.persistence.dump import dump
-from miniredis.persistence.rdb_values import make_set
+from miniredis.rdb.dump import dump
+from miniredis.rdb.values import make_set
 from tests.miniredis.engine_fixtures import Redis, make_settings
 
 PAYLOAD = dump(b"hello")

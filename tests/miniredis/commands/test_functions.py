@@ -4,8 +4,8 @@ from itertools import count
 
 import pytest
 
-from miniredis.persistence.dump import dump_libraries
-from miniredis.persistence.rdb_writer import Encoding
+from miniredis.rdb.dump import dump_libraries
+from miniredis.rdb.writer import Encoding
 from tests.miniredis.engine_fixtures import Redis, decoded
 from tests.miniredis.persistence.persistent_engine import new_disk, started
 from tests.oracles.real_redis import RawClient, real_redis

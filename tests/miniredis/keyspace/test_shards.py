@@ -12,9 +12,9 @@ import miniredis.database
 from miniredis.keyspace.memory import MEASUREMENTS_MAX
 from miniredis.keyspace.shards import SPLIT_KEYS
 from miniredis.keyspace.sizes import size_of
-from miniredis.persistence.rdb import snapshot
+from miniredis.rdb.snapshots import snapshot
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.persistence.test_rdb import contents, loaded
+from tests.miniredis.rdb.test_snapshots import contents, loaded
 
 LINES = (
     *["SET {} 1", "SET {} 2 PX 40", "MSET {} 3 {} 4", "INCR {}", "RPUSH {} a", "XADD {} * a b"] * 5,

@@ -9,11 +9,11 @@ import pytest
 
 from miniredis.commands.lists import LONG
 from miniredis.keyspace import memory, sizes
-from miniredis.persistence.rdb import snapshot
+from miniredis.rdb.snapshots import snapshot
 from miniredis.values.hashes import Hash
 from tests.effort import THOROUGH
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.persistence.test_rdb import loaded
+from tests.miniredis.rdb.test_snapshots import loaded
 
 LIMIT = 2**30
 

@@ -15,9 +15,9 @@ from random import Random
 from typing import NamedTuple
 
 from miniredis.persistence.child import snapshot_bytes
-from miniredis.persistence.snapshotter import Progress
 from miniredis.persistence.starting import LoadFailed
 from miniredis.process.host import ShutdownOptions
+from miniredis.rdb.snapshots import Progress
 from simulation.disk import Struck
 from tests.miniredis.persistence.persistent_engine import Server, as_arguments, new_disk, rewrite_config, started
 from tests.waiting import eventually

@@ -3,7 +3,7 @@
 import pytest
 
 from miniredis.persistence.aof_encoding import encode
-from miniredis.persistence.dump import dump
+from miniredis.rdb.dump import dump
 from miniredis.replication.replica import REFUSAL_WAIT_S
 from tests.miniredis.replication.harness import B, Harness, snapshot_of
 from tests.miniredis.replication.test_replica import commands, with_length

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from chaos.redis.host import PORT
-from miniredis.persistence.rdb_format import Position
+from miniredis.rdb.format import Position
 from miniredis.replication.history import NO_ID, History
 from miniredis.replication.roles import MASTERDOWN, OWN_KEYS_PER_TICK, READONLY
 from tests.miniredis.replication.cluster import simulated

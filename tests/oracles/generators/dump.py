@@ -2,9 +2,9 @@
 
 from random import Random
 
-from miniredis.persistence.crc64 import crc64
-from miniredis.persistence.dump import dump
-from miniredis.persistence.rdb_values import make_hash, make_list, make_set, make_sorted_set
+from miniredis.rdb.crc64 import crc64
+from miniredis.rdb.dump import dump
+from miniredis.rdb.values import make_hash, make_list, make_set, make_sorted_set
 from tests.miniredis.engine_fixtures import make_settings
 
 UNORDERED: set[bytes] = set()

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from random import Random
 
-from miniredis.persistence.dump import dump, dump_libraries
-from miniredis.persistence.rdb_writer import Encoding
+from miniredis.rdb.dump import dump, dump_libraries
+from miniredis.rdb.writer import Encoding
 
 NEEDS_7_2 = True
 OPENING = [[b"FUNCTION", b"FLUSH"]]

@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator, Sequence
 from random import Random
 
-from miniredis.persistence.dump import dump
-from miniredis.persistence.rdb_values import make_expiring_hash
+from miniredis.rdb.dump import dump
+from miniredis.rdb.values import make_expiring_hash
 from tests.miniredis.engine_fixtures import make_settings
 
 NEEDS_7_4 = True

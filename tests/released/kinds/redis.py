@@ -5,7 +5,8 @@ from importlib.util import find_spec
 
 import miniredis.commands  # noqa: F401  fills the table
 from miniredis.command import COMMANDS, MAY_REPLICATE, WRITE
-from miniredis.persistence import rdb_format, rdb_writer
+from miniredis.rdb import format as rdb
+from miniredis.rdb import writer
 from miniredis.sentinel import commands as sentinel
 from miniredis.sentinel.watching import HELLO, HELLO_CHANNEL
 
@@ -16,8 +17,8 @@ def kinds():
         if command.flags & (WRITE | MAY_REPLICATE):
             options = re.findall(r"\b[A-Z]+\b", command.usage)[command.name.count("|") + 1 :]
             found[f"command {command.name}"] = sorted(set(options))
-    numbers = {value for name, value in vars(rdb_format).items() if name.isupper() and type(value) is int}
-    found["snapshot"] = [f"version={rdb_writer.VERSION}", f"newest={rdb_format.VERSION_NEWEST}"]
+    numbers = {value for name, value in vars(rdb).items() if name.isupper() and type(value) is int}
+    found["snapshot"] = [f"version={writer.VERSION}", f"newest={rdb.VERSION_NEWEST}"]
     found["snapshot types and opcodes"] = [str(number) for number in sorted(numbers)]
     found["sentinel hello"] = [HELLO_CHANNEL, f"fields={HELLO.groups}"]
     found["sentinel vote"] = [",".join(sentinel.COMMANDS["sentinel|is-master-down-by-addr"][0].split()[2:])]
