@@ -3,7 +3,7 @@
 import pytest
 
 from bench import fairness
-from tests.bench.test_printer import cells
+from tests.bench.rig import cells
 
 
 @pytest.mark.slow

@@ -11,12 +11,7 @@ from bench.printer import compared, heading, table, without_aims
 from bench.ratelimit import rows as ratelimit
 from bench.runner import Samples, collect
 from cli.bench import bench
-
-
-def cells(report):
-    """Return the cells of each line of a report's tables, by the title of the line."""
-    lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in report if line.startswith("|")]
-    return {title: [cell.replace(",", "") for cell in rest] for title, *rest in lines if title.strip("-")}
+from tests.bench.rig import cells
 
 
 def test_servers_take_turns_in_a_rotating_order_and_the_warm_up_does_not_count():

@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from bench.slow_disk import arrivals, rows
 from bench.slow_disk.arrivals import poisson_arrivals, waits_s
 from cli.bench import bench
-from tests.bench.test_printer import cells
+from tests.bench.rig import cells
 from tooling.processes.child import ChildError
 from tooling.processes.peer import PeerMissing
 

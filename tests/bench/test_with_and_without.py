@@ -10,7 +10,7 @@ from bench.ratelimit import rows as ratelimit
 from bench.ratelimit import shared_store
 from bench.runner import Samples
 from bench.with_and_without import cost_lines
-from tests.bench.test_printer import cells
+from tests.bench.rig import cells
 
 
 def test_the_cost_of_a_setting_is_the_median_of_each_rounds_ratio():

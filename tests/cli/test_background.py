@@ -1,50 +1,46 @@
 """`mini up -d` and the commands around it, as a script uses them."""
 
-import json
 import subprocess
 
 import pytest
-from click.testing import CliRunner
 
 from cli.logs import new_lines
-from cli.main import main
 from lab.overview import table
 from lab.servers import SERVERS
+from tests.terminal import Terminal
 from tooling.processes.child import our_program
 from tooling.processes.redis import redis_answers
 
 
 @pytest.fixture
 def mini(tmp_path):
-    def run(words):
-        return CliRunner().invoke(main, words.split(), env={"MINI_DATA": str(tmp_path)})
-
-    yield run
-    run("down")
+    terminal = Terminal(variables={"MINI_DATA": str(tmp_path)})
+    yield terminal
+    terminal.run("down")
 
 
-def states(result):
-    return {row["name"]: row["state"] for row in json.loads(result.stdout)}
+def states(rows):
+    return {name: row["state"] for name, row in rows.items()}
 
 
 @pytest.mark.slow
 def test_servers_run_in_the_background_until_down(mini):
-    started = mini("up -d --json ratelimit --port redis=0 --port ratelimit=0")
+    started = mini.rows("up -d ratelimit --port redis=0 --port ratelimit=0")
     assert states(started) == {"redis": "running", "ratelimit": "running"}
-    redis = json.loads(started.stdout)[0]
-    assert json.loads(mini("up -d redis --json").stdout)[0] == redis
-    assert "runs already" in mini("up redis --port redis=0").stderr
-    assert "Did you mean 'redis'?" in mini("kill reids").stderr
-    again = json.loads(mini("restart redis --json").stdout)[0]
+    redis = started["redis"]
+    assert mini.rows("up -d redis")["redis"] == redis
+    assert "runs already" in mini.run("up redis --port redis=0").stderr
+    assert "Did you mean 'redis'?" in mini.run("kill reids").stderr
+    again = mini.rows("restart redis")["redis"]
     assert again["pid"] != redis["pid"] and redis_answers(redis["port"], timeout_s=30)
     mini("pause redis")
-    assert mini("wait --timeout 0").stderr == "Error: after 0 s: redis is paused\n"
-    assert mini("wait ratelimit").exit_code == 0
-    assert mini("down").stdout.endswith("all stopped\n")
+    assert mini.run("wait --timeout 0").stderr == "Error: after 0 s: redis is paused\n"
+    mini("wait ratelimit")
+    assert mini("down").endswith("all stopped\n")
     assert not redis_answers(redis["port"])
-    assert mini("logs redis").stdout.count("Ready to accept") == 2
-    assert [line.split()[0] for line in mini("logs -n 1").stdout.splitlines()][:2] == ["up", "lab"]
-    assert mini("down").exit_code == 0
+    assert mini("logs redis").count("Ready to accept") == 2
+    assert [line.split()[0] for line in mini("logs -n 1").splitlines()][:2] == ["up", "lab"]
+    mini("down")
 
 
 @pytest.mark.slow
@@ -52,10 +48,10 @@ def test_wait_may_begin_before_up_and_a_name_may_mean_a_cluster(mini, tmp_path):
     up = subprocess.Popen(our_program("cli.main", "up", "demo", "--port=demo=0", f"--data={tmp_path}"))
     try:
         everyone = dict.fromkeys(["demo-1", "demo-2", "demo-3"], "running")
-        assert states(mini("wait --json")) == everyone
+        assert states(mini.wait()) == everyone
         mini("kill demo-2")
-        assert mini("start demo").stdout == "demo-2: started\n"
-        assert states(mini("kill demo --json")) == dict.fromkeys(everyone, "stopped")
+        assert mini("start demo") == "demo-2: started\n"
+        assert states(mini.rows("kill demo")) == dict.fromkeys(everyone, "stopped")
     finally:
         up.terminate()
         up.wait(30)
@@ -64,7 +60,7 @@ def test_wait_may_begin_before_up_and_a_name_may_mean_a_cluster(mini, tmp_path):
 @pytest.mark.slow
 def test_a_failed_detached_start_is_reported_in_the_terminal(mini, monkeypatch):
     monkeypatch.setenv("MINI_REDIS_MAXMEMORY", "much")
-    result = mini("up -d redis --port redis=0")
+    result = mini.run("up -d redis --port redis=0")
     assert result.exit_code == 1 and "MINI_REDIS_MAXMEMORY" in result.stderr
 
 

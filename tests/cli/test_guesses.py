@@ -15,7 +15,7 @@ from cli.words import SERVERS
 from lab import control
 from lab.words.synonyms import SYNONYMS, meant
 from mini_infra.servers import FIXTURES, TABLE
-from tests.cli.test_main import commands
+from tests.cli.rig import commands
 
 
 @pytest.fixture

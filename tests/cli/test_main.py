@@ -5,7 +5,6 @@ import subprocess
 import sys
 import types
 
-import click
 import pytest
 from click.testing import CliRunner
 
@@ -14,6 +13,7 @@ from lab.project.mini_toml import read_project
 from lb.config.reading import read_configuration
 from ratelimit.config.rules_file import read_rules
 from serving.readers import read_toml
+from tests.cli.rig import commands
 
 
 def said(*arguments):
@@ -96,13 +96,6 @@ def test_redis_start_passes_its_arguments_on_unchanged(monkeypatch):
     words = ["redis.conf", "--save", "60 1000", "--save", "", "--port", "0", "--help"]
     assert said("redis", "start", *words).exit_code == 7
     assert seen == [words]
-
-
-def commands(command=main, words=()):
-    yield words, command
-    if isinstance(command, click.Group):
-        for name in command.list_commands(None):
-            yield from commands(command.get_command(None, name), (*words, name))
 
 
 @pytest.mark.heavy

@@ -17,7 +17,7 @@ from mini_infra.learn.lessons.ratelimit.played import NAMES, most_within, play
 from mini_infra.learn.lessons.ratelimit.traces import TRACES
 from ratelimit.config.rules_file import read_rules
 from ratelimit.limit import Limit
-from tests.ratelimit.test_server import live_service
+from tests.ratelimit.rig import live_service
 from tooling.plurals import count_of
 
 

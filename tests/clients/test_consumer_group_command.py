@@ -3,6 +3,7 @@
 import pytest
 
 from tests.clients import programs
+from tests.clients.rig import table
 from tooling.processes.kafka import Kafka
 
 
@@ -14,12 +15,6 @@ def five_of_which_three_are_read(kafka: Kafka) -> tuple[str, str]:
     programs.console_producer(kafka, topic, ["one", "two", "three", "four", "five"])
     programs.console_consumer(kafka, topic, 3, "--group", group)
     return topic, group
-
-
-def table(lines: list[str]) -> list[list[str]]:
-    """The cells below the heading that starts with GROUP."""
-    start = next(at for at, line in enumerate(lines) if line.startswith("GROUP"))
-    return [line.split() for line in lines[start + 1 :]]
 
 
 def test_a_group_is_listed_and_described(kafka: Kafka, five_of_which_three_are_read: tuple[str, str]):

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients import programs
-from tests.clients.test_consumer_group_command import table
+from tests.clients.rig import table
 
 
 @pytest.mark.parametrize(("brokers", "copies"), [("kafka", "1"), ("three", "3")])

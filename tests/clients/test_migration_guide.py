@@ -3,8 +3,8 @@
 import shlex
 from contextlib import closing
 
-from tests.manual.test_guides import GuideReader, follow
-from tests.manual.test_readmes import ROOT
+from tests.manual.readers import GuideReader, follow
+from tests.manual.rig import ROOT
 from tooling.processes.child import Child
 from tooling.processes.kafka import java_command, kafka_broker
 from tooling.processes.rabbit import RABBITMQ_4, START_DEADLINE_S, rabbitmq_server

@@ -28,9 +28,11 @@ from tests.contracts.access_control.links import LINKS, WARNING, is_answered, jo
 from tests.contracts.access_control.ports import PATHS, Port, from_a_page, ports_of
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import REQUIRED, ROWS, each_server
+from tests.contracts.rig import files_with, rights_that_stay
+from tests.contracts.rig import usual_umask as usual_umask
 from tests.contracts.settings.tables import options_of
 from tests.lab.conftest import mini as mini
-from tests.manual.test_readmes import ROOT
+from tests.manual.rig import ROOT
 from tooling.processes.rabbit_cluster import Cluster
 
 ROW = {row.name: row for row in ROWS}
@@ -39,13 +41,6 @@ OPENS_A_PORT = re.compile(r"(.*[.-])?port|listen|listeners(\..*)?|http|resp|peer
 
 def about(row):
     return import_module(f"tests.contracts.access_control.{row.name}")
-
-
-@pytest.fixture(autouse=True)
-def usual_umask():
-    before = os.umask(0o022)
-    yield
-    os.umask(before)
 
 
 # Ports
@@ -113,19 +108,6 @@ def test_the_limiter_decides_about_the_requests_of_any_page():
 # Rights
 
 
-def rights_that_stay(rights, server, pattern="*"):
-    """Grant each right, use it, take it away, and yield its name if it still works on the same connection."""
-    for name, granted in rights.grants.items():
-        if fnmatch(name, pattern):
-            with granted(server) as use:
-                use.begin()
-                assert use.works(), f"{name}: the right was never there"
-                use.begin()
-                use.take_away()
-                if use.works():
-                    yield name
-
-
 @pytest.mark.slow
 @each_server
 def test_a_revoked_permission_is_gone_on_an_open_connection(row):
@@ -148,18 +130,6 @@ def test_a_revoked_permission_is_gone_on_an_open_connection(row):
 
 
 # Secrets
-
-
-def files_with(secrets, root):
-    """Return for each file under `root` that holds a secret whether other users can read it."""
-
-    def is_open(path):
-        folders = path.relative_to(root).parents[:-1]
-        modes = [path.stat().st_mode & 0o044, *((root / folder).stat().st_mode & 0o011 for folder in folders)]
-        return all(modes)
-
-    files = [path for path in root.rglob("*") if path.is_file()]
-    return {path.name: is_open(path) for path in files if any(each.encode() in path.read_bytes() for each in secrets)}
 
 
 @pytest.mark.slow

@@ -24,12 +24,11 @@ from mini_infra.testing import Redis
 from tests.contracts.access_control.cases import CANARY
 from tests.contracts.access_control.planted import planting
 from tests.contracts.each_server import ROWS, each_server, started
+from tests.contracts.rig import files_with
 from tests.contracts.settings.tables import options_of
-from tests.contracts.test_access_control import files_with
-from tests.contracts.test_access_control import usual_umask as usual_umask
 from tests.lab.conftest import mini as mini
 from tests.learn.trace.scripted import leaked
-from tests.manual.test_readmes import ROOT
+from tests.manual.rig import ROOT
 from tooling.processes.child import environment, our_program
 from tooling.processes.redis_queries import ask
 

@@ -9,7 +9,7 @@ from starlette.routing import Route
 
 from mini_infra.testing import simulated
 from ratelimit import Limiter, MemoryStore, RateLimited, RouteLimit
-from tests.ratelimit.test_asgi import NOW, client_of
+from tests.ratelimit.rig import NOW, client_of
 
 if TYPE_CHECKING:
     from decimal import Decimal

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from chaos.clocks import DRIFT_MAX, NIGHT_S
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
 from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items, within
 
 HOUR_MS = 3_600_000
@@ -123,3 +123,9 @@ violations = partial(failed_scenarios, scenarios_of=scenarios_of)
 @each_case("CLOCKS")
 def test_a_wrong_clock_loses_nothing_and_stops_no_timer(case):
     assert list(violations(case)) == []
+
+
+@each_planted_bug("CLOCKS")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 
 import pytest
 
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
 from tests.contracts.subject import Refused, play
 
 OTHER_ITEMS = 1000  # the first number of the items of another server
@@ -112,3 +112,9 @@ def violations(case):
 @each_case("FOLDERS")
 def test_a_corrupt_folder_never_loses_data_silently(case):
     assert list(violations(case)) == []
+
+
+@each_planted_bug("FOLDERS")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

@@ -61,7 +61,7 @@ def output_of(lab, line):
         return lab(line, given="hello\n" if "--lines" in line else "")
     command = lab.start(line.replace(CTRL_C, ""))
     command.until(lambda: command.stdout.endswith("\n") or "is listed" in command.stderr)  # `lb register` has no output
-    assert command.interrupt().code == 0, command
+    assert command.interrupt().exit_code == 0, command
     return command.stdout
 
 

@@ -17,7 +17,7 @@ from unittest.mock import patch
 import pytest
 
 from simulation.process import RUNNING
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
 from tests.contracts.subject import play
 
 LINES_MAX = 300_000  # between two answers; some tens of milliseconds
@@ -77,3 +77,9 @@ def violations(case):
 @each_case("FAIRNESS")
 def test_a_large_job_does_not_starve_other_clients(case):
     assert list(violations(case)) == []
+
+
+@each_planted_bug("FAIRNESS")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

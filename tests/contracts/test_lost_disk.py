@@ -12,7 +12,7 @@ import pytest
 
 from chaos.frame import LOST, wait_until
 from chaos.lost_disk import replace_disk
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
 from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items
 from tests.contracts.subject import Refused
 
@@ -65,3 +65,9 @@ violations = partial(failed_scenarios, scenarios_of=scenarios_of)
 @each_case("LOST_DISK")
 def test_the_loss_of_one_disk_loses_nothing(case):
     assert list(violations(case)) == []
+
+
+@each_planted_bug("LOST_DISK")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

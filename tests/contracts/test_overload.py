@@ -11,7 +11,7 @@ import pytest
 
 from tests.contracts.cases import Exempt, Scenario
 from tests.contracts.each_server import ROWS, declared, each_server
-from tests.contracts.subject import play
+from tests.contracts.rig import check
 
 CASES = {
     f"{row.name}: {name}": case
@@ -22,13 +22,6 @@ CASES = {
 BUGS = [
     (f"{row.name}: {name}", change) for row in ROWS for name, change in declared(row, "PLANTED_BUGS", "overload") or ()
 ]
-
-
-def check(case):
-    if isinstance(case, Scenario):
-        play(case.subject, case.run)
-    else:
-        case()
 
 
 @each_server

@@ -16,7 +16,6 @@ import pytest
 from tests.contracts.access_control.cases import CANARY
 from tests.contracts.each_server import ROWS, each_server
 from tests.contracts.settings.tables import options_of
-from tests.contracts.test_access_control import usual_umask as usual_umask
 from tests.lab.conftest import mini as mini
 from tests.released.stores import STORES, ports_of
 from tests.waiting import until

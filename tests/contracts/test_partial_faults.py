@@ -10,24 +10,16 @@ Each system has a file in partial_faults/ with its ROWS (frame.py).  Its PLANTED
 and a pattern for the violation.  Only a thorough run plays the rows without `in_ci`, and their bugs.
 """
 
-import pkgutil
 import re
-from importlib import import_module
 
 import pytest
 
-from tests.contracts import partial_faults
 from tests.contracts.partial_faults.frame import Run
+from tests.contracts.partial_faults.rows import FILES, ROWS
 from tests.effort import THOROUGH
 
 pytestmark = pytest.mark.slow
 
-FILES = {
-    found.name: import_module(f"{partial_faults.__name__}.{found.name}")
-    for found in pkgutil.iter_modules(partial_faults.__path__)
-    if found.name not in ("frame", "__main__")
-}
-ROWS = {f"{file}: {row.name}": row for file, module in FILES.items() for row in module.ROWS}
 CHOSEN = [name for name, row in ROWS.items() if row.in_ci or THOROUGH]
 BUGS = [
     pytest.param(f"{file}: {name}", change, violation, id=f"{file}: {name}")

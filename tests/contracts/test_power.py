@@ -16,7 +16,7 @@ import pytest
 
 from mini_infra import PARTS
 from simulation.disk import NameChange
-from tests.contracts.each_server import cases_of, declared, each_case, each_server
+from tests.contracts.each_server import cases_of, declared, each_case, each_planted_bug, each_server, planted
 from tests.contracts.subject import play
 
 MOVING = {"rename", "unlink", "truncate", "replace_file", "replace_file_soon", "rewrite_or_sync"}
@@ -117,3 +117,9 @@ def test_every_function_that_moves_data_is_part_of_a_procedure(row):
     left_out = functions_that_move_data(row.fixture.package) - reached
     names = {f"{Path(path).relative_to(PARTS)}: {function}" for path, function in left_out}
     assert names == set(declared(row, "IN_NO_PROCEDURE") or {})
+
+
+@each_planted_bug("POWER")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

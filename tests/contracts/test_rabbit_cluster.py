@@ -8,12 +8,12 @@ from types import SimpleNamespace
 import pytest
 
 from mini_infra.testing import RabbitCluster
-from tests.contracts import test_floods
 from tests.contracts.access_control.cases import CANARY
 from tests.contracts.access_control.ports import PATHS, Port, from_a_page, ports_of
 from tests.contracts.access_control.rabbit import RIGHTS, add_a_user
+from tests.contracts.floods import FLOOD, queued_before_the_probe
+from tests.contracts.rig import files_with, rights_that_stay
 from tests.contracts.settings.rabbit import api, declare_everything, definitions, set_a_policy_and_declare_queues
-from tests.contracts.test_access_control import files_with, rights_that_stay
 
 pytestmark = pytest.mark.slow
 
@@ -55,7 +55,7 @@ def test_a_permission_revoked_through_one_node_is_gone_on_another(cluster):
 
 
 def test_a_publisher_does_not_starve_other_clients(cluster):
-    test_floods.test_a_publisher_does_not_starve_other_clients(cluster.nodes[0])
+    assert queued_before_the_probe(cluster.nodes[0]) < FLOOD / 2
     api(cluster.nodes[0], "DELETE", "queues/%2F/q0")
 
 

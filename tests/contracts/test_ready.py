@@ -12,24 +12,12 @@ from functools import partial
 import pytest
 
 from chaos.frame import LOST
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
+from tests.contracts.rig import LISTEN_S, listen_slowly
 from tests.contracts.scenarios import RECOVERY_S, failed_scenarios, started_with_items, within
 from tests.contracts.subject import Refused
 
 ALONE_S = 15.0
-LISTEN_S = 0.1
-
-
-def listen_slowly(loop):
-    """Let time pass after each port has opened, as on a busy machine.  So clients come before the next step of the start."""
-    create_server = loop.create_server
-
-    async def slowly(*arguments, **options):
-        server = await create_server(*arguments, **options)
-        await asyncio.sleep(LISTEN_S)
-        return server
-
-    loop.create_server = slowly
 
 
 async def visit(case, subject):
@@ -97,3 +85,9 @@ violations = partial(failed_scenarios, scenarios_of=scenarios_of)
 @each_case("READY")
 def test_ready_means_serving(case):
     assert list(violations(case)) == []
+
+
+@each_planted_bug("READY")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

@@ -29,7 +29,8 @@ from miniredis.persistence.aof import Log
 from miniredis.replication.replica import Replica
 from simulation.process import running_host
 from tests.contracts.cases import Scenario
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
+from tests.contracts.rig import BLOCKED_S, SmallDisk, is_taken
 from tests.contracts.scenarios import failed_scenarios, started_with_items
 from tests.contracts.servers import redis
 from tests.contracts.servers.kafka import subject as kafka
@@ -40,34 +41,8 @@ from tests.contracts.subject import Refused, play
 
 BATCH = 10
 BATCHES_MAX = 2000
-BLOCKED_S = 10.0  # a write that has no answer after so long counts as refused
 RESUME_S = 40.0  # how soon writes must resume
 OTHER_PROGRAM = "another program"
-
-
-async def is_taken(subject, numbers):
-    try:
-        async with asyncio.timeout(BLOCKED_S):
-            await subject.put(numbers)
-    except Refused, TimeoutError:
-        return False
-    return True
-
-
-class SmallDisk:
-    """One capacity for the disks of these hosts together."""
-
-    def __init__(self, world, hosts, capacity):
-        self.disks, self.capacity = [world.host(name).disk for name in hosts], capacity
-        for disk in self.disks:
-            disk.room = lambda: self.capacity and self.capacity - self.used()
-
-    def used(self):
-        return sum(disk.used() for disk in self.disks)
-
-    def fill(self):
-        """Let another program take all free space."""
-        self.capacity = self.capacity and self.used()
 
 
 class Writer:
@@ -236,3 +211,9 @@ def test_after_a_failed_allocation_a_store_has_exited_or_serves_what_a_restart_w
 
     monkeypatch.setattr(owner, name, allocate)
     play(kind, scenario)
+
+
+@each_planted_bug("FULL_DISK", "MEMORY_LIMIT")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

@@ -13,7 +13,7 @@ import pytest
 
 from tests.contracts.cases import Exempt, Scenario
 from tests.contracts.each_server import ROWS, declared, each_server
-from tests.contracts.test_overload import check
+from tests.contracts.rig import check
 
 CASES = {
     f"{row.name}: {name}": case

@@ -13,7 +13,7 @@ import pytest
 
 from chaos.planted import Change
 from tests.contracts import laptop
-from tests.contracts.each_server import each_case
+from tests.contracts.each_server import each_case, each_planted_bug, planted
 from tests.contracts.scenarios import failed_scenarios, started_with_items, within
 from tests.released.sources import Source, with_bug
 from tests.systems import only_linux
@@ -123,3 +123,9 @@ def test_the_contract_catches_a_fork_server_that_dies_first(tmp_path, tmp_path_f
     bug = Change(forker.next_child, "signal.SIG_BLOCK, SHUTDOWN_SIGNALS", "signal.SIG_BLOCK, []")
     with pytest.raises(AssertionError, match="cache has lost data"):
         laptop.check_shutdown(with_bug([bug], tmp_path_factory.mktemp("planted")), tmp_path, ["cache"])
+
+
+@each_planted_bug("STOPS")
+def test_the_contract_catches_a_planted_bug(row, name):
+    with planted(row, name) as case:
+        assert next(violations(case), None)

@@ -10,16 +10,15 @@ classes of space/cases.py.
 
 import asyncio
 import gc
-import os
 import tracemalloc
 from contextlib import ExitStack, contextmanager, suppress
-from pathlib import Path
 
 import pytest
 
 from mini_infra import PARTS
 from tests.contracts.cases import Exempt
 from tests.contracts.each_server import ROWS, declared, each_server
+from tests.contracts.rig import deleted_but_alive
 from tests.contracts.subject import play
 from tests.systems import only_linux
 from tests.waiting import eventually
@@ -70,15 +69,6 @@ def violations_of_backlog(case):
         yield "the server's figure does not show the backlog"
     if left > case.figure_left:
         yield f"the server's figure is still {left:,} after {case.within_s} s"
-
-
-def deleted_but_alive(folder):
-    """Return the deleted files of a folder that this process has open or mapped."""
-    names = Path("/proc/self/maps").read_text().splitlines()
-    for fd in os.listdir("/proc/self/fd"):
-        with suppress(FileNotFoundError):
-            names.append(os.readlink(f"/proc/self/fd/{fd}"))
-    return [name for name in names if f"{os.path.realpath(folder)}/" in name and name.endswith(" (deleted)")]
 
 
 def violations_of_slow_peer(case):

@@ -5,8 +5,7 @@ from mini_infra import PARTS
 from mini_infra.our_packages import NAMES
 from mini_infra.testing import plugin
 from tests.contracts.cases import Exempt
-from tests.contracts.each_server import cases_of, declared, each_server
-from tests.contracts.test_planted_bugs import CONTRACTS
+from tests.contracts.each_server import CONTRACTS, cases_of, declared, each_server
 
 
 @each_server

@@ -35,8 +35,8 @@ from tests.contracts.servers import redis
 from tests.contracts.servers.rabbit import subjects as rabbit
 from tests.contracts.servers.rabbit.cluster import ThreeNodes
 from tests.contracts.subject import play
-from tests.minikafka.security import test_settings as kafka
-from tests.minirabbit.cluster.test_links import Member
+from tests.minikafka.security import rig as kafka
+from tests.minirabbit.cluster.rig import Member
 
 # -- certificates -----------------------------------------------------------------------------------------------------
 

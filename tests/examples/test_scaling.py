@@ -13,7 +13,7 @@ from click.testing import CliRunner
 from cli.main import main as mini
 from lab.project.mini_toml import read_project
 from lab.project.scaling_steps import FOLDER, all_steps, changed
-from tests.manual.test_readmes import ROOT
+from tests.manual.rig import ROOT
 
 
 @pytest.fixture

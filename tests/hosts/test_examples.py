@@ -10,7 +10,7 @@ from subprocess import CalledProcessError
 import pytest
 
 from tests.hosts.clusters import Kafka, Kvstore, Rabbit, RedisCluster, Sentinel
-from tests.manual.test_readmes import FENCE, ROOT
+from tests.manual.rig import FENCE, ROOT
 from tests.waiting import until
 
 CLUSTERS = {"kafka": Kafka, "rabbit": Rabbit, "redis cluster": RedisCluster, "sentinel": Sentinel, "kv": Kvstore}

@@ -3,7 +3,9 @@
 import asyncio
 from asyncio import sleep
 from functools import partial
+from http.client import parse_headers
 from inspect import Signature, signature
+from io import BytesIO
 from posixpath import dirname
 
 import pytest
@@ -13,9 +15,11 @@ from chaos.kv.simulated_cluster import BUCKET, SimulatedCluster
 from chaos.planted import Change
 from chaos.redis.wire import Client
 from kvstore.keys import partition_of
+from kvstore.storage.bitcask import Bitcask
 from simulation.disk import DiskOptions
 from simulation.network import NetworkOptions
 from simulation.world import World
+from tests.contracts.servers.kv.subjects import HTTP, OneNode
 
 NO_TREES, NO_HINTS = "--anti-entropy-interval 0", "--hint-interval 0"
 
@@ -107,3 +111,20 @@ def fails_with_bug(test, owner, function, right, wrong):
         pytest.raises((AssertionError, pytest.fail.Exception)),
     ):
         test()
+
+
+class WithHttp(OneNode):
+    http = f"n1:{HTTP}"
+
+
+async def ask(method, header="Content-Type: text/plain"):
+    """Return the status and the headers of a response."""
+    reader, writer = await asyncio.open_connection("n1", HTTP)
+    writer.write(f"{method} /buckets/b/keys/k HTTP/1.0\r\n{header}\r\n\r\n".encode())
+    response = BytesIO(await reader.read())
+    writer.close()
+    return int(response.readline().split()[1]), parse_headers(response)
+
+
+def opened(disk, file_bytes=300, inventory=()):
+    return Bitcask(disk, "d", file_bytes, lambda error: pytest.fail(str(error)), inventory)

@@ -1,28 +1,11 @@
 """Last-Modified and If-Modified-Since when a clock is wrong."""
 
-import asyncio
-from http.client import parse_headers
-from io import BytesIO
-
 import pytest
 
-from tests.contracts.servers.kv.subjects import HTTP, OneNode
 from tests.contracts.subject import play
+from tests.kvstore.rig import WithHttp, ask
 
 HOUR_MS = 3_600_000
-
-
-class WithHttp(OneNode):
-    http = f"n1:{HTTP}"
-
-
-async def ask(method, header="Content-Type: text/plain"):
-    """Return the status and the headers of a response."""
-    reader, writer = await asyncio.open_connection("n1", HTTP)
-    writer.write(f"{method} /buckets/b/keys/k HTTP/1.0\r\n{header}\r\n\r\n".encode())
-    response = BytesIO(await reader.read())
-    writer.close()
-    return int(response.readline().split()[1]), parse_headers(response)
 
 
 @pytest.mark.parametrize("methods", ["PUT", "PUT PUT", "DELETE PUT"])

@@ -3,9 +3,8 @@
 import json
 
 import pytest
-from click.testing import CliRunner
 
-from cli.main import main
+from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.kv import Cluster
 from tooling.status.kv import locate, read
@@ -13,12 +12,11 @@ from tooling.status.kv import locate, read
 
 @pytest.mark.slow
 def test_hints_siblings_and_trees_that_differ_can_be_seen(tmp_path):
-    def mini(*words, on):
+    def screen(line, on):
         ports = ",".join(str(cluster.ports[name].http) for name in on)
-        result = CliRunner().invoke(main, ["kv", *words, "--node", ports], catch_exceptions=False)
-        assert result.exit_code == 0, result.output
-        assert "--json" in words or max(map(len, result.stdout.splitlines()), default=0) <= 80
-        return result.stdout
+        shown = Terminal()(f"kv {line} --node {ports}")
+        assert "--json" in line or max(map(len, shown.splitlines()), default=0) <= 80
+        return shown
 
     options = ["--hint-interval=0", "--anti-entropy-interval=0", "--allow-mult", "--failure-timeout=1"]
     with Cluster(tmp_path, 4, options) as cluster:
@@ -30,31 +28,31 @@ def test_hints_siblings_and_trees_that_differ_can_be_seen(tmp_path):
         # An owner misses two writes, and a fallback takes them.
         cluster.children[c].kill()
         until(lambda: all(c not in cluster.stats(name)["up"] for name in (a, b, d)))
-        mini("put", "carts", "ann", "milk", "--w=3", on=[a])
-        mini("put", "carts", "ann", "\x1b" + "x" * 99, "--w=3", on=[b])
-        assert mini("ring", "carts", "ann", on=[a]).splitlines()[2:] == [
+        screen("put carts ann milk --w=3", on=[a])
+        screen(f"put carts ann \x1b{'x' * 99} --w=3", on=[b])
+        assert screen("ring carts ann", on=[a]).splitlines()[2:] == [
             f"{c}  owner of partition {place['partition']}, but {a} cannot reach it",
             f"{d}  fallback for partition {place['partition']}, in place of {c}",
         ]
         one, two = ("abcd"[everyone.index(name)] for name in (a, b))
-        shown = " ".join(mini("inspect", "carts", "ann", on=everyone).split())
+        shown = " ".join(screen("inspect carts ann", on=everyone).split())
         assert f"{a} {b} ({d}) {' '.join(sorted([f'{one}:1', f'{two}:2']))}" in shown
         for told in (f"{one}:1 'milk'", f"{two}:2 '\\x1bxx", "of 100 bytes", f"{c} - no answer", f"{one} is {a}"):
             assert told in shown
         assert f"{d} stands in for {c}" in shown
-        assert f"{d} up 1 1 for {c} - {c}" in " ".join(mini("status", on=everyone).split())
+        assert f"{d} up 1 1 for {c} - {c}" in " ".join(screen("status", on=everyone).split())
 
         # The owner is back, and nothing has repaired it.
         cluster.children[c].start()
         cluster.wait_formed()
-        differing = json.loads(mini("status", "--json", on=everyone))["differing"]
+        differing = json.loads(screen("status --json", on=everyone))["differing"]
         assert {(*pair["nodes"], *pair["partitions"]) for pair in differing} == {
             (*sorted([name, c]), place["partition"]) for name in (a, b)
         }
-        mini("repair", on=[a])
-        assert "trees of the nodes that answer are equal" in mini("status", on=everyone)
-        assert json.loads(mini("stats", "--json", on=everyone))[d]["hints_delivered"] == 1
-        assert len(mini("stats", on=everyone).splitlines()) < 23
+        screen("repair", on=[a])
+        assert "trees of the nodes that answer are equal" in screen("status", on=everyone)
+        assert json.loads(screen("stats --json", on=everyone))[d]["hints_delivered"] == 1
+        assert len(screen("stats", on=everyone).splitlines()) < 23
 
         # A frozen node is given up, and so is a port of another kind.
         cluster.children[a].pause()

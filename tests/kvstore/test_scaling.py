@@ -11,7 +11,7 @@ from kvstore.errors import TooLarge
 from kvstore.repair.merkle import Subtree
 from kvstore.replica import Change, Replica
 from simulation.disk import SimulatedDisk
-from tests.kvstore.test_storage import opened
+from tests.kvstore.rig import opened
 
 
 def started(disk):

@@ -8,8 +8,7 @@ from chaos.kv.simulated_cluster import BUCKET
 from chaos.redis.wire import ReplyError
 from kvstore.repair.unreadable import RETRY_ROUNDS
 from tests.contracts.subject import play
-from tests.kvstore.rig import NO_HINTS, NO_TREES, simulated
-from tests.kvstore.test_dates import WithHttp, ask
+from tests.kvstore.rig import NO_HINTS, NO_TREES, WithHttp, ask, simulated
 
 FIRST_FILE = "data/bitcask/00000001.data"
 GIVEN_UP_S = RETRY_ROUNDS + 5

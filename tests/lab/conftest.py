@@ -1,36 +1,15 @@
 """A project folder in which a test types commands of `mini`."""
 
-import json
-import shlex
+from types import SimpleNamespace
 
+import aiohttp
 import pytest
-from click.testing import CliRunner
 
-from cli.main import main
-
-
-class Terminal:
-    def run(self, line):
-        """Return the result of a command, whether it fails or not."""
-        return CliRunner().invoke(main, shlex.split(line), catch_exceptions=False)
-
-    def __call__(self, line):
-        """Return the output of a command that must succeed."""
-        result = self.run(line)
-        assert result.exit_code == 0, result.output
-        return result.stdout
-
-    def refusal(self, line):
-        """Return the message of a command that must fail."""
-        result = self.run(line)
-        assert result.exit_code, result.output
-        return result.stderr
-
-    def rows(self, line="ps"):
-        return {row["name"]: row for row in json.loads(self(f"{line} --json"))}
-
-    def events(self, names=""):
-        return [json.loads(line) for line in self(f"events --json {names}").splitlines()]
+from lab.control import LOCK
+from lab.dashboard import feed, readers
+from lab.dashboard.address import serving_page
+from tests.lab.rig import ROWS
+from tests.terminal import Terminal
 
 
 @pytest.fixture
@@ -42,3 +21,23 @@ def mini(tmp_path, monkeypatch):
     yield terminal
     for lock in tmp_path.rglob("lab.lock"):
         terminal.run(f"down --data {lock.parent}")
+
+
+@pytest.fixture
+async def page(tmp_path, monkeypatch):
+    """A page before a supervisor that only notes what it is asked, and servers that only count their readings."""
+    page = SimpleNamespace(asked=[], readings=[])
+
+    async def act(action, name, **more):
+        if action != "ps" and name != "status":
+            page.asked.append((action, name, more))
+        return {"ok": True, "text": "done", "servers": ROWS, "traffic": {"name": None}}
+
+    for row in ROWS:
+        monkeypatch.setitem(readers.READERS, row["server"], lambda rows, _: page.readings.append(rows) or {"keys": 1})
+    monkeypatch.setattr(feed, "TICK_S", 0.01)
+    monkeypatch.setattr(feed, "FIRST_VIEW_S", 0.01)
+    (tmp_path / "logs").mkdir()
+    (tmp_path / LOCK).touch()
+    async with serving_page(tmp_path, act, 0) as page.address, aiohttp.ClientSession() as page.client:
+        yield page

@@ -20,6 +20,34 @@ with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as server:
     while True:
         server.accept()[0].close()
 """
+WEB = """
+import json, os, sys
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+class Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        body = json.dumps({**os.environ, "folder": os.getcwd(), "words": sys.argv[2:]}).encode()
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_POST(self):
+        open("posted", "w").close()
+
+HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
+"""
+LB_TOML = """
+[server]
+store = "redis://127.0.0.1:{redis.port}"  # not {nothing.port}, and not 127.0.0.1:6379
+
+[[listeners]]
+listen = "{lb.port}"
+pool = "web"
+
+[pools.web]
+backends = ["127.0.0.1:{web-1.port}", "127.0.0.1:{web-2.port}"]
+"""
 
 
 def table(name, *words, **keys):
@@ -68,3 +96,14 @@ def has_ended(process):
         return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:
         return True
+
+
+def command(name, *words, more=""):
+    return f'[{name}]\nkind = "command"\ncommand = {json.dumps([sys.executable, *words])}\n{more}\n'
+
+
+def write_shop(folder):
+    web = command("web", "web.py", "{port}", "$HOME; {redis.port}", more="nodes = 2")
+    (folder / "mini.toml").write_text(f'[redis]\n{web}[lb]\nconfig = "lb.toml"\n')
+    (folder / "lb.toml").write_text(LB_TOML)
+    (folder / "web.py").write_text(WEB)

@@ -19,44 +19,16 @@ from lab.project.examples import EXAMPLES, SOURCES, application_of
 from lab.project.mini_toml import ProjectError, read_project
 from lab.servers import with_dependencies
 from mini_infra.testing import ServerError
-from tests.lab.projects import UP, has_ended
+from tests.lab.projects import LB_TOML, UP, WEB, command, has_ended, write_shop
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 
-WEB = """
-import json, os, sys
-from http.server import BaseHTTPRequestHandler, HTTPServer
-
-class Handler(BaseHTTPRequestHandler):
-    def do_GET(self):
-        body = json.dumps({**os.environ, "folder": os.getcwd(), "words": sys.argv[2:]}).encode()
-        self.send_response(200)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-    def do_POST(self):
-        open("posted", "w").close()
-
-HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
-"""
 PARENT = """
 import os, subprocess, time
 plain = subprocess.Popen(["sleep", "600"])
 without_variables = subprocess.Popen(["sleep", "600"], env={"PATH": os.defpath})
 in_own_session = subprocess.Popen(["sleep", "600"], start_new_session=True)
 time.sleep(600)
-"""
-LB_TOML = """
-[server]
-store = "redis://127.0.0.1:{redis.port}"  # not {nothing.port}, and not 127.0.0.1:6379
-
-[[listeners]]
-listen = "{lb.port}"
-pool = "web"
-
-[pools.web]
-backends = ["127.0.0.1:{web-1.port}", "127.0.0.1:{web-2.port}"]
 """
 EDGE_TOML = """
 [[listeners]]
@@ -67,17 +39,6 @@ pool = "origin"
 backends = ["127.0.0.1:{lb.port}"]
 """
 UP_SHOP = f"{UP} --port redis=0 --port lb=0"
-
-
-def command(name, *words, more=""):
-    return f'[{name}]\nkind = "command"\ncommand = {json.dumps([sys.executable, *words])}\n{more}\n'
-
-
-def write_shop(folder):
-    web = command("web", "web.py", "{port}", "$HOME; {redis.port}", more="nodes = 2")
-    (folder / "mini.toml").write_text(f'[redis]\n{web}[lb]\nconfig = "lb.toml"\n')
-    (folder / "lb.toml").write_text(LB_TOML)
-    (folder / "web.py").write_text(WEB)
 
 
 def get(url, timeout=30):

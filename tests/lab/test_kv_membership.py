@@ -12,7 +12,7 @@ from lab.clusters import kv_membership
 from lab.folder.log_files import new_logger
 from lab.members import Lab, Member
 from lab.servers import kv_server
-from tests.lab.test_supervisor import lab
+from tests.lab.rig import lab
 from tests.systems import only_linux
 from tests.waiting import eventually, until
 from tooling.processes.child import Child, ChildError, kept_for_a_server

@@ -10,45 +10,15 @@ from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from urllib.request import ProxyHandler, build_opener
 
-import aiohttp
 import pytest
-from click.testing import CliRunner
 from yarl import URL
 
-from cli.main import main
 from cli.open import address_with_ticket
-from lab.control import LOCK
 from lab.dashboard import feed, readers, routes, tickets
-from lab.dashboard.address import ADDRESS_FILE, serving_page
+from lab.dashboard.address import ADDRESS_FILE
 from lab.events import Event
-
-ROWS = [{"name": name, "server": name, "state": "running"} for name in ("redis", "rabbit")]
-
-
-@pytest.fixture
-async def page(tmp_path, monkeypatch):
-    """A page before a supervisor that only notes what it is asked, and servers that only count their readings."""
-    page = SimpleNamespace(asked=[], readings=[])
-
-    async def act(action, name, **more):
-        if action != "ps" and name != "status":
-            page.asked.append((action, name, more))
-        return {"ok": True, "text": "done", "servers": ROWS, "traffic": {"name": None}}
-
-    for row in ROWS:
-        monkeypatch.setitem(readers.READERS, row["server"], lambda rows, _: page.readings.append(rows) or {"keys": 1})
-    monkeypatch.setattr(feed, "TICK_S", 0.01)
-    monkeypatch.setattr(feed, "FIRST_VIEW_S", 0.01)
-    (tmp_path / "logs").mkdir()
-    (tmp_path / LOCK).touch()
-    async with serving_page(tmp_path, act, 0) as page.address, aiohttp.ClientSession() as page.client:
-        yield page
-
-
-async def fetch(page, path="", method="GET", base=None, **options):
-    async with page.client.request(method, URL((base or page.address) + path, encoded=True), **options) as response:
-        await response.read()
-        return response
+from tests.lab.rig import fetch
+from tests.terminal import Terminal
 
 
 @asynccontextmanager
@@ -242,17 +212,15 @@ def test_each_view_has_its_drawing():
 
 @pytest.mark.slow
 def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monkeypatch):
-    def mini(words):
-        return CliRunner().invoke(main, words.split(), env={"MINI_DATA": str(tmp_path), "DISPLAY": ":0"})
-
+    mini = Terminal(variables={"MINI_DATA": str(tmp_path), "DISPLAY": ":0"})
     opened = []
     monkeypatch.setattr("webbrowser.open", lambda address: opened.append(address) or True)
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         started = mini(f"up -d redis --port redis=0 --port page={port}")
     try:
-        address = mini("dashboard").stdout.strip()
-        assert address in started.stdout and URL(address).port != port
+        address = mini("dashboard").strip()
+        assert address in started and URL(address).port != port
         (argument,) = opened
         assert URL(address).path not in argument
         with build_opener(ProxyHandler({})).open(argument) as response:
@@ -264,4 +232,4 @@ def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monk
     finally:
         mini("down")
     assert not (tmp_path / ADDRESS_FILE).exists()
-    assert "no lab runs" in mini("dashboard").stderr
+    assert "no lab runs" in mini.refusal("dashboard")

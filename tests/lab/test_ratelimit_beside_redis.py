@@ -7,7 +7,7 @@ from urllib.request import urlopen
 import pytest
 
 from lab.servers import SERVERS
-from tests.lab.test_supervisor import asked, lab
+from tests.lab.rig import asked, lab
 
 RULES = '[server]\nstore_timeout_ms = 3000\n[[rules]]\nname = "a"\nwho = "ip"\nlimit = "2 per hour"\n'
 

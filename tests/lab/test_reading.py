@@ -12,7 +12,7 @@ from lab.dashboard.contents import APPLICATION, PARTS, pages_of
 from lab.dashboard.reading import entries_of, page_of, readable_files
 from lab.dashboard.search import search
 from mini_infra.learn import mermaid
-from tests.lab.test_page import fetch, page  # noqa: F401  a fixture
+from tests.lab.rig import fetch
 
 FILES = readable_files()
 CHAPTERS = [name for name in FILES if re.fullmatch(r"learn/[^/]+\.md|GLOSSARY\.md", name)]
@@ -67,7 +67,7 @@ def test_a_link_follows_each_edit_of_the_source_and_keeps_its_stored_line_if_its
 
 
 @pytest.mark.heavy
-async def test_only_the_listed_files_are_served(page):  # noqa: F811
+async def test_only_the_listed_files_are_served(page):
     paths = ["learn/README.md", "learn/pictures/acks.svg", "raft/log.py", "pyproject.toml", "learn/../Makefile", ""]
     responses = [await fetch(page, f"read/{path}") for path in paths]
     assert [response.content_type for response in responses[:3]] == ["text/html", "image/svg+xml", "text/html"]

@@ -5,48 +5,15 @@ import os
 import re
 import signal
 import subprocess
-import time
-from types import SimpleNamespace
-from unittest.mock import patch
 
 import pytest
 from click.testing import CliRunner
 
 from chaos import real, recording
-from chaos.frame import ChaosTest
-from chaos.redis.scenario import Report
-from chaos.redis_ha.scenario import Report as SentinelReport
-from cli import chaos
 from cli.main import main
+from tests.lab.rig import MARKUP, run, violates_a_guarantee
 from tests.waiting import until
 from tooling.processes.child import ChildError, environment, our_program
-
-MARKUP = "</script><img src=x onerror=\"document.title='run'\"><!-- {data}"
-
-
-def run(monkeypatch, file, play):
-    monkeypatch.setitem(chaos.ALL_CHAOS_TESTS, "redis-kill9", ChaosTest("redis-kill9", "", play, None))
-    return CliRunner().invoke(main, ["chaos", "server", "redis-kill9", "--report", str(file)])
-
-
-async def violates_a_guarantee(plan, folder, random, note):
-    line = f"2026-03-01 09:30:02.500 notice  minikafka: {MARKUP} [fenced, minikafka/controller/brokers.py:88]\n"
-    (folder / "broker-1.log").write_text(line)
-    recording.fault("killed", "n1")
-    recording.fault("killed", "n2")
-    note(MARKUP)
-    recording.answered(acknowledged=False)
-    return Report(violations=[MARKUP])
-
-
-async def loses_as_allowed(plan, folder, random, note):
-    began = recording._current.get().began = time.time() - 5  # the chart has a bar only for a whole second
-    with patch.object(recording, "time", SimpleNamespace(time=lambda: began + 2)):
-        for write in range(5):
-            recording.answered(write=write)
-    recording.lost([1, 2])
-    recording.lost([2, 3])
-    return SentinelReport(acknowledged=5, lost=3, faults={"split": 1}, had_to_survive={0, 4})
 
 
 @pytest.mark.slow

@@ -7,8 +7,8 @@ import pytest
 
 from lab.project.seeding import Entry, create_queues
 from lab.project.topic_changes import is_safe
+from tests.minirabbit.management.rig import site
 from tests.minirabbit.management.story import ALL
-from tests.minirabbit.management.test_site import site
 from tests.waiting import until
 from tooling.processes.child import ChildError
 

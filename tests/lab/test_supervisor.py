@@ -7,7 +7,7 @@ import os
 import signal
 import socket
 import sys
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack
 from unittest.mock import Mock
 
 import psutil
@@ -16,55 +16,18 @@ import pytest
 from cli.up import show
 from lab import control
 from lab.overview import table
-from lab.servers import SERVERS, server_of
+from lab.servers import SERVERS
 from lab.supervisor import Supervisor
-from mini_infra.servers import Row
 from serving.system import LINUX
+from tests.lab.rig import asked, entry, lab, redis
 from tests.systems import only_linux
 from tests.waiting import eventually, until
 from tooling.processes import redis as peers
 from tooling.processes.child import Child, free_port
 
 
-def redis(port, directory):
-    return [
-        peers.redis_server_binary(),
-        "--port",
-        str(port),
-        "--dir",
-        str(directory),
-        "--save",
-        "",
-        "--appendonly",
-        "yes",
-    ]
-
-
 def broken(port, directory):
     return [sys.executable, "-c", "raise SystemExit('the cellar is flooded')"]
-
-
-def entry(name="redis", command=redis, port=0):
-    row = Row(name, "", None, port, "redis-cli -p {port}")
-    return dataclasses.replace(server_of(row, command, peers.redis_answers), start_deadline_s=20)
-
-
-@asynccontextmanager
-async def lab(data, *servers, ports=None):
-    """A supervisor that has started everything, and what it said."""
-    said = []
-    supervisor = Supervisor(data, servers or (entry(),), ports, said.append)
-    running = asyncio.create_task(supervisor.run())
-    try:
-        await eventually(lambda: running.done() or any("Ctrl-C" in text for text in said))
-        yield supervisor, said
-    finally:
-        supervisor.end()
-        await running
-
-
-async def asked(data, action, name=""):
-    return await asyncio.to_thread(control.ask, data, action, name)
 
 
 @pytest.mark.slow

@@ -5,7 +5,7 @@ import asyncio
 import h11
 import pytest
 
-from tests.lb.rig import now, ok, request, simulated
+from tests.lb.rig import now, ok, request, simulated, states, with_standby
 
 CHECK = 'check = { path = "/", interval = 1 }\n'
 
@@ -21,15 +21,6 @@ async def crashing(rig, names):
         return script
 
     return [await rig.origin(name, script_of(name)) for name in names]
-
-
-def states(rig):
-    return [backend.state(now()) for backend in rig.pool.backends.values()]
-
-
-def with_standby(rig):
-    *primaries, standby = (origin.port for origin in rig.origins)
-    return f"[{', '.join(map(str, primaries))}, {{ address = {standby}, standby = true }}]"
 
 
 @pytest.mark.parametrize(("check", "later"), [(CHECK, "up"), ("check.interval = 1", "up"), ("", "ejected")])

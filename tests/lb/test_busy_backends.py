@@ -5,8 +5,7 @@ import asyncio
 import pytest
 
 from lb.legs import dialling
-from tests.lb.rig import now, request, simulated
-from tests.lb.test_blame import states, with_standby
+from tests.lb.rig import now, request, simulated, states, with_standby
 
 in_both_modes = pytest.mark.parametrize("mode", ['mode = "http"', 'mode = "tcp"'])
 

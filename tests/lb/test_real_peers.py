@@ -2,16 +2,14 @@
 
 import signal
 import subprocess
-from contextlib import ExitStack, contextmanager
-from random import Random
-from types import SimpleNamespace
+from contextlib import ExitStack
 
 import httpx
 import pika
 import pytest
 from websockets.sync.client import connect
 
-from tests.certificates import self_signed
+from tests.lb.real_peers import DATA, curl, output_of, running_site
 from tests.waiting import until
 from tooling.processes.child import our_program
 from tooling.processes.kafka import kafka_answers
@@ -19,45 +17,11 @@ from tooling.processes.lb import (
     admin_call,
     distinct_ports,
     haproxy_command,
-    mini_lb_command,
-    nginx_command,
     running,
 )
 from tooling.processes.redis import mini_redis
 
 pytestmark = pytest.mark.slow
-
-DATA = Random(1).randbytes(3_000_000)
-LB_TOML = """
-listeners = [
-  {{ listen = {http}, pool = "nginx", routes = {{ path = "/app/**", pool = "uvicorn" }} }},
-  {{ listen = {https}, pool = "nginx", tls.certificate = "localhost.pem" }},
-  {{ listen = {inner}, pool = "v2", accept_proxy = "127.0.0.1", routes = {{ path = "/v1", pool = "v1" }} }},
-]
-pools.nginx = {{ backends = "localhost:{nginx}" }}
-pools.uvicorn = {{ backends = {uvicorn} }}
-pools.v1 = {{ backends = {proxied}, send_proxy = "v1" }}
-pools.v2 = {{ backends = {proxied}, send_proxy = "v2" }}
-"""
-NGINX = """server {{ listen 127.0.0.1:{nginx}; root .; dav_methods PUT; }}
-server {{ listen 127.0.0.1:{proxied} proxy_protocol; return 200 "$proxy_protocol_addr $http_x_forwarded_for"; }}"""
-
-
-@contextmanager
-def running_site(folder):
-    """The balancer in front of nginx and uvicorn."""
-    ports = dict(
-        zip(("http", "https", "inner", "admin", "nginx", "proxied", "uvicorn"), distinct_ports(7), strict=True)
-    )
-    self_signed(folder, "localhost")
-    uvicorn = our_program("uvicorn", "tests.lb.asgi_app:app", "--port", str(ports["uvicorn"]))
-    with (
-        running("nginx", nginx_command(folder, "nginx", NGINX.format(**ports)), folder, ports["nginx"]),
-        running("uvicorn", uvicorn, folder, ports["uvicorn"]),
-        running("lb", mini_lb_command(folder, LB_TOML.format(**ports), ports["admin"]), folder, ports["admin"]) as lb,
-    ):
-        yield SimpleNamespace(**ports, folder=folder, lb=lb, url=f"http://127.0.0.1:{ports['http']}")
-    assert lb.exit_code == 0 and "Traceback" not in lb.log.read_text()
 
 
 @pytest.fixture(scope="module")
@@ -65,14 +29,6 @@ def site(tmp_path_factory):
     with running_site(tmp_path_factory.mktemp("site")) as started:
         (started.folder / "data").write_bytes(DATA)
         yield started
-
-
-def output_of(*command, given=None):
-    return subprocess.run(list(map(str, command)), input=given, capture_output=True, check=True, timeout=60).stdout
-
-
-def curl(*words, given=None):
-    return output_of("curl", "-sSf", "--noproxy", "*", "--expect100-timeout", "100", *words, given=given)
 
 
 @pytest.mark.parametrize("version", ["--http1.0", "--http1.1", "--http2"])
@@ -117,13 +73,16 @@ def test_proxy_headers_pass_from_haproxy_to_nginx(site, header):
             assert curl("--interface", source, f"127.0.0.1:{port}/{path}").decode() == f"{source} {source}"
 
 
-def mini(*words):
+def command_for(*words):
     return our_program("cli.main", *map(str, words))
 
 
 def tcp_balancer(folder, port, backend):
     return running(
-        "lb", mini("lb", "start", "--mode=tcp", "--listen", port, "--backend", backend, "--admin-port", 0), folder, port
+        "lb",
+        command_for("lb", "start", "--mode=tcp", "--listen", port, "--backend", backend, "--admin-port", 0),
+        folder,
+        port,
     )
 
 
@@ -135,7 +94,7 @@ def test_redis_cli_through_l4(tmp_path):
 
 def test_pika_through_l4(tmp_path):
     port, broker, management, metrics = distinct_ports(4)
-    rabbit = mini(
+    rabbit = command_for(
         "rabbit",
         "start",
         "--dir",
@@ -166,7 +125,7 @@ def test_kcat_through_l4_with_a_broker_that_advertises_the_balancer(tmp_path):
     )
     with (
         tcp_balancer(tmp_path, port, broker),
-        running("kafka", mini("kafka", "start", tmp_path / "server.properties"), tmp_path, broker) as kafka,
+        running("kafka", command_for("kafka", "start", tmp_path / "server.properties"), tmp_path, broker) as kafka,
     ):
         kafka.wait_ready(lambda: kafka_answers(broker))
         kcat = "kcat", "-b", f"127.0.0.1:{port}", "-t", "news"
@@ -177,13 +136,17 @@ def test_kcat_through_l4_with_a_broker_that_advertises_the_balancer(tmp_path):
 
 def test_wrk_does_not_notice_that_one_of_four_backends_is_killed(tmp_path):
     port, admin, *ports = distinct_ports(6)
-    command = mini("lb", "start", "--listen", port, "--admin-port", admin, *(f"--backend={each}" for each in ports))
+    command = command_for(
+        "lb", "start", "--listen", port, "--admin-port", admin, *(f"--backend={each}" for each in ports)
+    )
 
     def victim():
         return admin_call(admin, "GET", "status")["pools"][0]["backends"][0]
 
     with ExitStack() as stack:
-        backends = [stack.enter_context(running(str(each), mini("lb", "demo", each), tmp_path, each)) for each in ports]
+        backends = [
+            stack.enter_context(running(str(each), command_for("lb", "demo", each), tmp_path, each)) for each in ports
+        ]
         stack.enter_context(running("lb", command, tmp_path, admin))
         wrk = subprocess.Popen(
             ["wrk", "-t1", "-c32", "-d60", "--timeout", "60", f"http://127.0.0.1:{port}"],
@@ -207,6 +170,6 @@ def test_a_wrong_start_says_why_in_a_line(site):
         (("--backend", site.nginx, "--listen", site.http), 2, "is taken"),
     ]:
         ended = subprocess.run(
-            mini("lb", "start", *words, "--admin-port", 0), capture_output=True, text=True, timeout=60
+            command_for("lb", "start", *words, "--admin-port", 0), capture_output=True, text=True, timeout=60
         )
         assert (ended.returncode, said in ended.stdout, ended.stderr) == (code, True, "")

@@ -4,9 +4,7 @@ import asyncio
 
 import pytest
 
-from tests.lb.rig import ok, on_sockets, request, simulated
-from tests.lb.test_rules_of_routes import UPGRADE
-from tests.lb.test_transport import Datagrams
+from tests.lb.rig import UPGRADE, Datagrams, ok, on_sockets, request, simulated
 
 
 async def replace_pool(rig, *lines, **named):

@@ -9,11 +9,10 @@ from lb.config.listeners import Route
 from lb.l7.prefixes import changed_target
 from lb.wire import proxy_protocol
 from tests.lb.http2 import client as http2
-from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
+from tests.lb.rig import HOST, UPGRADE, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
 CHUNKED = "Transfer-Encoding: chunked\r\n"
-UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
 
 
 def route(*lines):

@@ -13,7 +13,7 @@ from lb.l7 import routes
 from lb.machine import files_in
 from lb.wire.http1 import parse_request
 from tests.lb.rig import now, simulated
-from tests.ratelimit.matching.test_prefix_index import counting_matches
+from tests.ratelimit.matching.rig import counting_matches
 
 
 def test_the_candidates_include_every_route_that_matches():

@@ -10,9 +10,9 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from cli.lb.admin import show
 from cli.main import main
-from lb.admin.site import AdminSite
 from lb.admin.status import status_of
-from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
+from tests.lb.rig import HOST, admin_of, now, ok, on_sockets, request, simulated
+from tests.terminal import Terminal
 from tests.waiting import eventually
 from tooling.status.lb import with_shares
 
@@ -93,36 +93,25 @@ async def test_a_file_of_backends_is_followed_but_not_into_a_mistake(rig):
         assert await rig.who(2) == "bb"
 
 
-async def admin_of(rig):
-    rig.server.settings.admin_port = 0
-    rig.server.admin = AdminSite(rig.server, "lb.toml")
-    await rig.server.admin.start()
-    return f"http://{HOST}:{rig.server.admin.http.address[1]}"
-
-
 @on_sockets
 async def test_the_commands_steer_a_running_balancer(rig):
-    async def mini(*words):
-        arguments = ["lb", *map(str, words), "--admin", admin, "--password", "sésame"]
-        return (await asyncio.to_thread(CliRunner().invoke, main, arguments)).output
-
     a, b, spare = await rig.several("abs")
     await rig.start(
         backends=f"[{a.port}, {b.port}, {{ address = {spare.port}, standby = true }}]", admin_password="sésame"
     )
-    admin = await admin_of(rig)
-    for words, said, serving in [
-        (("drain", a.port, "--wait"), "drained", "b"),
-        (("reload",), "reloaded lb.toml", "b"),
-        (("enable", a.port), "up", "ab"),
-        (("failover", "web"), "failed over", "s"),
-        (("failback", "web"), "standby", "ab"),
-        (("disable", spare.port), "disabled", "ab"),
-        (("failover", "web"), "no standby that is up", "ab"),
-        (("drain", 1), "there is no backend", "ab"),
-        (("status", "--json"), '"p99_ms"', "ab"),
+    mini = Terminal(f"lb {{}} --admin {await admin_of(rig)} --password sésame")
+    for line, said, serving in [
+        (f"drain {a.port} --wait", "drained", "b"),
+        ("reload", "reloaded lb.toml", "b"),
+        (f"enable {a.port}", "up", "ab"),
+        ("failover web", "failed over", "s"),
+        ("failback web", "standby", "ab"),
+        (f"disable {spare.port}", "disabled", "ab"),
+        ("failover web", "no standby that is up", "ab"),
+        ("drain 1", "there is no backend", "ab"),
+        ("status --json", '"p99_ms"', "ab"),
     ]:
-        assert said in await mini(*words)
+        assert said in (await asyncio.to_thread(mini.run, line)).output
         assert set(await rig.who(2)) == set(serving)
 
 

@@ -18,7 +18,7 @@ from lb.wire import proxy_protocol
 from lb.wire.tls import Tls
 from serving.connection import RELAY_LIMITS
 from tests.certificates import self_signed
-from tests.lb.rig import HOST, Peer, now, ok, on_sockets, request, simulated
+from tests.lb.rig import HOST, Datagrams, Peer, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
 TCP = 'mode = "tcp"\n'
@@ -322,29 +322,6 @@ async def test_a_star_is_every_address_of_ipv4_and_ipv6(rig):
     await rig.reload()
     with pytest.raises(ConnectionRefusedError):
         await asyncio.open_connection("::1", port)
-
-
-class Datagrams(asyncio.DatagramProtocol):
-    """A UDP socket that echoes with its name as a prefix, or collects datagrams if it has no name."""
-
-    @classmethod
-    async def open(cls, name=b""):
-        self = cls()
-        self.name, self.got = name, asyncio.Queue()
-        self.transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-            lambda: self, local_addr=(HOST, 0)
-        )
-        self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**18)  # for macOS
-        self.port = self.transport.get_extra_info("sockname")[1]
-        return self
-
-    def datagram_received(self, data, source):
-        self.transport.sendto(self.name + data, source) if self.name else self.got.put_nowait(data)
-
-    async def ask(self, port, *datagrams):
-        for data in datagrams:
-            self.transport.sendto(data, (HOST, port))
-        return [await self.got.get() for _ in datagrams]
 
 
 @on_sockets

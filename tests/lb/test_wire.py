@@ -11,6 +11,7 @@ from lb.wire import client_hello, proxy_protocol
 from lb.wire.heads import BadMessage
 from lb.wire.http1 import encode_chunk, encode_last_chunk, encode_request
 from lb.wire.reader import request_reader, response_reader
+from tests.lb.rig import corrupted
 
 STREAM = (
     b"\r\nPOST /a HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n7;x=y\r\n0\r\n\r\n\r\n\r\n0\r\nSum: 1\r\n\r\n"
@@ -35,14 +36,6 @@ def messages(pieces):
                 body += reader.next_piece()
                 if reader.trailers is not None:
                     yield head, body, reader.trailers
-
-
-def corrupted(data, random):
-    for _ in range(random.randint(1, 3)):
-        at = random.randrange(len(data))
-        new = random.choice([b"", b"\r", b"\n", b"\r\n", b" ", b"\t", b"\0", b":", b",", b"0", random.randbytes(1)])
-        data = data[:at] + new + data[at + random.randint(0, 2) :]
-    return data
 
 
 def test_the_same_messages_come_out_wherever_the_stream_is_cut():

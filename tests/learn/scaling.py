@@ -15,8 +15,8 @@ from tempfile import TemporaryDirectory
 from lab import control
 from mini_infra.learn.lessons.picture import Cell, Table
 from mini_infra.learn.lessons.svg import as_svg
-from tests.manual.test_readmes import FENCE, ROOT
-from tests.manual.test_tours import Learner, steps_of
+from tests.manual.readers import Learner, steps_of
+from tests.manual.rig import FENCE, ROOT
 
 CHAPTER = ROOT / "learn/8-scaling.md"
 PICTURE = ROOT / "examples/scaling/steps.svg"

@@ -8,8 +8,8 @@ import re
 import pytest
 
 from lab import control
-from tests.manual.test_readmes import FENCE, ROOT
-from tests.manual.test_tours import Learner
+from tests.manual.readers import Learner
+from tests.manual.rig import FENCE, ROOT
 
 CHAPTERS = sorted(ROOT.glob("learn/[0-9]-*.md"))
 

@@ -1,7 +1,7 @@
 """The fixtures of every server work under the imitation of macOS."""
 
 from tests.systems import only_linux
-from tests.testing.test_server import pytest_in
+from tests.testing.rig import pytest_in
 
 SUITE = """
 import asyncio, ctypes, fcntl, socket, sys

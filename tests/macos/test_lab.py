@@ -1,6 +1,5 @@
 """`mini up`, single servers and a chaos test under the imitation of macOS."""
 
-import json
 import os
 import signal
 import socket
@@ -12,14 +11,9 @@ import redis
 
 from mini_infra.servers import TABLE
 from tests.systems import only_linux, runs
+from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.child import PORT_TAKEN, Child, free_port, our_program
-
-
-def mini(folder, *words, code=0):
-    ran = subprocess.run(our_program("cli.main", *words), cwd=folder, capture_output=True, text=True, timeout=120)
-    assert ran.returncode == code, ran.stdout + ran.stderr
-    return ran.stdout + ran.stderr
 
 
 @only_linux
@@ -31,8 +25,7 @@ def test_the_lab_serves_beyond_a_snapshot_and_takes_even_frozen_servers_along_wh
     lab = Child("up", our_program("cli.main", "up", f"--data={folder / 'data'}", *ports), tmp_path / "up.log")
     lab.start()
     try:
-        lab.wait_ready(lambda: "Ctrl-C" in lab.log.read_text(), 120)
-        rows = json.loads(mini(folder, "ps", "--json"))
+        rows = Terminal(folder=folder).wait().values()
         assert {(row["server"], row["state"]) for row in rows} == {
             (row.name, "running") for row in TABLE if row.by_default
         }
@@ -53,7 +46,9 @@ def test_a_second_redis_on_the_same_files_is_refused(tmp_path):
     first.start()
     try:
         first.wait_ready(lambda: "Ready" in first.last_lines())
-        assert "another miniredis writes" in mini(tmp_path, "redis", "start", "--port", str(free_port()), code=1)
+        assert "another miniredis writes" in Terminal(folder=tmp_path).refusal(
+            f"redis start --port {free_port()}", exit_code=1
+        )
     finally:
         first.kill()
 
@@ -68,7 +63,7 @@ def dockers_port(monkeypatch):
 
 @only_linux
 def test_the_lab_leaves_a_port_that_answers_alone(tmp_path, dockers_port):
-    said = mini(tmp_path, "up", "redis", f"--port=redis={dockers_port}", "--strict-ports", code=1)
+    said = Terminal(folder=tmp_path).refusal(f"up redis --port=redis={dockers_port} --strict-ports", exit_code=1)
     assert f"port {dockers_port} is taken" in said
 
 
@@ -82,12 +77,13 @@ def test_the_lab_leaves_a_port_that_answers_alone(tmp_path, dockers_port):
     ],
 )
 def test_a_server_leaves_a_port_that_answers_alone(tmp_path, dockers_port, server, own, taken):
-    said = mini(tmp_path, server, "start", own, str(free_port()), taken, str(dockers_port), code=PORT_TAKEN)
+    line = f"{server} start {own} {free_port()} {taken} {dockers_port}"
+    said = Terminal(folder=tmp_path).refusal(line, exit_code=PORT_TAKEN)
     assert f":{dockers_port}" in said and "is taken" in said
 
 
 def test_a_chaos_test_passes(tmp_path):
-    mini(tmp_path, "chaos", "server", "kv-kill-two", "--rounds", "1")
+    Terminal(folder=tmp_path)("chaos server kv-kill-two --rounds 1")
 
 
 PARENT = """

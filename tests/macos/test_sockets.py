@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.project.test_layers import ROOT
+from tests.project.rig import ROOT
 
 # The imitation sees only the datagrams that asyncio's own loop sends.
 PYTEST = "import asyncio, pytest, sys, uvloop; uvloop.run = asyncio.run; sys.exit(pytest.main())"

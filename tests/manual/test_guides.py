@@ -15,100 +15,17 @@ A block without a mark must be output.  Each command has a shell of its own, and
 In a file, `localhost:6379` becomes the lab's address.  If the lab has no such port, it becomes one that refuses connections.
 """
 
-import os
 import re
-import socket
-import subprocess
-import sys
-from contextlib import ExitStack, closing
-from pathlib import Path
+from contextlib import closing
 
 import pytest
 
-from lab import control
-from tests.manual.test_readmes import FENCE, PAGES, ROOT, name_of
-from tests.manual.test_tours import DEADLINE_S, SHELL_LINE, Learner, pattern_of, steps_of
-from tests.waiting import until
-from tooling.processes.redis import redis_server
+from tests.manual.readers import SHELL_LINE, GuideReader, edited, follow
+from tests.manual.rig import FENCE, PAGES, ROOT, name_of
 
 GUIDES = sorted(ROOT.glob("docs/guides/*.md"))
 FOLLOWED = [page for page in PAGES if page in GUIDES or "<!-- run: guide -->" in page.read_text()]
 """A reference page may use these marks too."""
-
-
-class GuideReader(Learner):
-    needs_lab = False
-
-    def __init__(self, folder):
-        super().__init__(folder)
-        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("PYTEST_")}
-        self.environment["PATH"] = f"{folder}/programs:{Path(sys.executable).parent}:{os.environ['PATH']}"
-        self.files, self.servers = {}, {}
-        self.peers = ExitStack()
-        self.refusing = socket.socket()
-        self.refusing.bind(("127.0.0.1", 0))
-
-    def write(self, name, text):
-        self.files[name] = text
-        for port in re.findall(r"(?:localhost|127\.0\.0\.1):(\d{4,5})", text):
-            self.ports.setdefault(int(port), self.refusing.getsockname()[1])
-        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (self.folder / name).write_text(self.with_own_ports(text))
-
-    def type(self, command, comment, shown):
-        if "leave it running" in comment:
-            return self.serve(command, shown)
-        if command.startswith(("mini up ", "mini down")):
-            self.needs_lab = command.startswith("mini up ")
-        super().type(command, comment, shown)
-
-    def serve(self, command, shown):
-        """Start a server on port 0, and learn from its output which port it got."""
-        port = int(re.search(r"--port (\d+)", command)[1])
-        if command.startswith("redis-server "):  # it cannot listen on port 0
-            directives = command.replace(f"--port {port}", "").split()[1:]
-            self.ports[port] = self.peers.enter_context(redis_server(*directives)).port
-            return
-        self.stop(port)
-        line, log = command.replace(f"--port {port}", "--port 0"), self.folder / f"programs/{port}.log"
-        with log.open("w") as file:
-            self.servers[port] = subprocess.Popen(
-                f"exec env {self.with_own_ports(line)}",
-                shell=True,
-                cwd=self.folder,
-                env=self.environment,
-                stdin=subprocess.DEVNULL,
-                stdout=file,
-                stderr=file,
-            )
-        address = re.compile(r"http://127\.0\.0\.1:(\d+)\s")
-        until(lambda: address.search(log.read_text()) or self.servers[port].poll() is not None, DEADLINE_S)
-        printed = log.read_text()
-        assert address.search(printed), printed
-        self.ports[port] = int(address.search(printed)[1])
-        assert re.fullmatch(pattern_of(self.with_own_ports(shown)), "".join(printed.split())), printed
-
-    def stop(self, port):
-        if server := self.servers.pop(port, None):
-            server.kill()
-            server.wait()
-
-    def close(self):
-        self.peers.close()
-        for port in list(self.servers):
-            self.stop(port)
-        if control.is_held(self.folder / "data"):
-            self.shell("mini down")
-        self.refusing.close()
-
-
-def edited(text, diff):
-    """Return the text with a diff applied.  The old lines of each place must occur exactly once."""
-    for place in filter(None, re.split(r"^@@.*\n", diff, flags=re.M)):
-        old, new = ("".join(f"\n{line[1:]}" for line in place.splitlines() if line[:1] != sign) + "\n" for sign in "+-")
-        assert f"\n{text}".count(old) == 1, f"these lines are not in the file exactly once:{old}"
-        text = f"\n{text}".replace(old, new)[1:]
-    return text
 
 
 def test_a_diff_changes_whole_lines_in_one_place():
@@ -129,21 +46,6 @@ def test_each_block_of_a_guide_has_a_mark_or_is_output(guide):
         )
     ]
     assert unmarked == []
-
-
-def follow(guide, reader, mark="guide"):
-    """Write the files of a guide, and type the console blocks that have this mark."""
-    assert f"<!-- run: {mark} -->" in guide.read_text()
-    for fence in FENCE.finditer(guide.read_text()):
-        match (fence["mark"] or "").split(": "):
-            case "file", name:
-                reader.write(name, fence["body"])
-            case "edit", name:
-                reader.write(name, edited(reader.files[name], fence["body"]))
-            case "run", found if found == mark:
-                for step in steps_of(fence["body"]):
-                    reader.type(*step)
-    assert not reader.needs_lab, "a guide stops its lab with `mini down`"
 
 
 @pytest.mark.slow

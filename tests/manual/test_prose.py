@@ -6,8 +6,8 @@ from functools import cache
 
 import pytest
 
-from tests.manual.test_readmes import PAGES, prose
-from tests.project.test_layers import PACKAGES, name_of, sources, statements
+from tests.manual.rig import PAGES, prose
+from tests.project.rig import PACKAGES, name_of, sources, statements
 
 LONG_FUNCTION_LINES = 40
 RULES = {

@@ -5,17 +5,12 @@ As a program, this prints the imports for released/imports.txt.
 
 import re
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
 from mini_infra.our_packages import NAMES
-from tests.manual.test_readmes import LINK, PAGES
+from tests.manual.rig import LINK, OFFERED, PAGES, ROOT
 
-ROOT = Path(__file__).parents[2]
-TABLE = (ROOT / "docs/surface.md").read_text().partition("\n## Python names\n")[2]
-ROWS = [line.split("|") for line in TABLE.splitlines() if line.startswith("|")][2:]
-OFFERED = {module.strip(" `"): re.findall(r"`(\w+)`", names) for _, module, names, *_ in ROWS}
 RELEASED = (ROOT / "tests/released/imports.txt").read_text().splitlines()
 
 

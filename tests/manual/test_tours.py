@@ -19,21 +19,23 @@ The pages with `run: up` share one running lab.  A page with its own lab may als
 
 import os
 import re
-import shlex
-import shutil
 import subprocess
-import sys
-import time
 from contextlib import contextmanager
 
 import pytest
 
 from lab import control
-from lab.project.examples import servers_of
 from mini_infra.learn.trace.catalogue import TRACES
-from mini_infra.servers import FIXTURES, TABLE
-from tests.manual.test_readmes import FENCE, PAGES, ROOT, name_of, prose
-from tooling.processes.child import free_port, our_program
+from mini_infra.servers import FIXTURES
+from tests.manual.readers import (
+    DEADLINE_S,
+    SHELL_LINE,
+    Learner,
+    Reader,
+    steps_of,
+)
+from tests.manual.rig import FENCE, PAGES, ROOT, name_of, prose
+from tooling.processes.child import free_port
 
 TOURS = {
     "redis": ROOT / "miniredis/README.md",
@@ -48,147 +50,6 @@ REFERENCES += sorted(ROOT.glob("docs/*-differences.md"))
 ACTIVATE = "source .venv/bin/activate"
 FURTHER_PORTS = (8081, 9429)
 """The ports that pages open beside those of the lab, such as a listener at layer 4."""
-SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
-LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*|cat \S+")
-ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
-PLAIN_CALL = re.compile(r"(?P<folder>\.venv/bin/)?mini (?P<words>([\w =:,./@+-]|'[^']*')+)")
-DEADLINE_S = 60
-
-
-class Reader:
-    """A reader's terminal in a folder where the lab runs.  At first, `mini` is there only as `.venv/bin/mini`."""
-
-    needs_lab = True
-
-    def __init__(self, folder):
-        self.folder, self.ports, self.context = folder, {}, ""
-        # No variable may lead a command to another server.
-        kept = {name: value for name, value in os.environ.items() if not re.match("MINI_|AMQP_|RABBITMQ_|REDIS", name)}
-        own = {"PYTHONPATH": str(ROOT), "PATH": f"{folder}/programs:{os.environ['PATH']}"}
-        self.environment = {**kept, **own, "MINI_RATELIMIT_STORE_TIMEOUT_MS": "5000"}  # the machine may be busy
-        self.program(".venv/bin/mini", f'exec "{sys.executable}" -m cli.main "$@"')
-        self.put_mini_on_the_path(False)
-
-    def put_mini_on_the_path(self, is_installed):
-        missing = "echo 'mini: command not found'; exit 127"
-        self.program("programs/mini", f'exec "{self.folder}/.venv/bin/mini" "$@"' if is_installed else missing)
-        self.has_mini = is_installed
-
-    def program(self, path, line):
-        (file := self.folder / path).parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(f"#!/bin/sh\n{line}\n")
-        file.chmod(0o755)
-
-    def start_lab(self):
-        """Start all servers on ports that the kernel chooses."""
-        said = self.shell(
-            " ".join([".venv/bin/mini up -d", *(f"--port {row.name}=0" for row in TABLE if row.by_default)])
-        )
-        assert control.is_held(self.folder / "data"), said
-        self.learn_ports()
-        # These two print as they do on a terminal.  A later -p wins over the first.
-        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} -p {self.ports[6379]} --no-raw "$@"')
-        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
-
-    def learn_ports(self):
-        """Learn which default port each of the lab's ports replaces."""
-        nodes = control.ask(self.folder / "data", "ps")["servers"]
-        for row in TABLE:
-            for index, node in enumerate(node for node in nodes if node["server"] == row.name):
-                self.ports[row.port + index * row.ports_each] = node["port"]
-                self.ports |= {first + index: node["other_ports"][name] for name, first in row.further}
-
-    def shell(self, line):
-        """Return what a line prints, without what a faster machine would not say.
-
-        That is why `mini kafka` waits, and the seconds that redis-cli prints after a slow command.
-        """
-        output = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "stdin": subprocess.DEVNULL, "text": True}
-        ended = subprocess.run(self.words_of(line), cwd=self.folder, env=self.environment, timeout=120, **output)
-        return re.sub(r"(?m)^(Waiting: .*|\(\d+\.\d\ds\))\n", "", ended.stdout)
-
-    def words_of(self, line):
-        """Return the command that runs a line.  A plain call of `mini` gets no shell, so that it can be forked."""
-        call = PLAIN_CALL.fullmatch(line)
-        if call and (self.has_mini or call["folder"]):
-            return our_program("cli.main", *shlex.split(call["words"]))
-        return ["sh", "-c", line]
-
-    def with_own_ports(self, text):
-        text = text.replace("localhost", "127.0.0.1")
-        return re.sub(r"\b\d{4,5}\b", lambda number: str(self.ports.get(int(number[0]), number[0])), text)
-
-    def line_of(self, command):
-        """Return what is typed for a command of a page."""
-        line = self.with_own_ports(command).replace("--context ...", f"--context {self.context}")
-        for found in ADDRESS.finditer(line):
-            assert int(found[1] or found[2] or 0) in self.ports.values(), (
-                f"`{command}` names a port that is not the lab's"
-            )
-        return line
-
-    def follow(self, command, shown):
-        """Type a command, and check that it prints what is shown."""
-        line = self.line_of(command)
-        wanted = [f"...{event}..." for event in shown.splitlines()] if "mini events" in command else [shown]
-        patterns = [pattern_of(self.with_own_ports(text)) for text in wanted]
-        deadline = time.monotonic() + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
-        while True:
-            if self.needs_lab:
-                assert control.is_held(self.folder / "data"), "without the lab, `mini` would use the default ports"
-            printed = self.shell(line)
-            if all(re.fullmatch(pattern, "".join(printed.split())) for pattern in patterns):
-                break
-            assert time.monotonic() < deadline, f"$ {command}\nprinted:\n{printed}\nbut the tour shows:\n{shown}"
-        self.context = [self.context, *re.findall(r"--context (\S+)", printed)][-1]
-
-
-class Learner(Reader):
-    """A reader who has activated the virtual environment."""
-
-    def __init__(self, folder):
-        super().__init__(folder)
-        self.put_mini_on_the_path(True)
-        self.program("programs/python", f'exec "{sys.executable}" "$@"')
-        self.program("programs/curl", f'exec {shutil.which("curl")} --silent --show-error --noproxy "*" "$@"')
-
-    def type(self, command, comment, shown):
-        if command.startswith("mini up "):
-            return self.start(command, shown)
-        if command.startswith("mini example "):
-            return self.start_example(command, shown)
-        lacks_port = re.search(r"redis-cli(?!.* (-p|--cluster) )", command)
-        assert not lacks_port, "without a port, it could reach the reader's own Redis"
-        deadline = time.monotonic() + (DEADLINE_S if "again" in comment else 0)
-        while True:
-            try:
-                return self.follow(command, shown)
-            except AssertionError:
-                if time.monotonic() > deadline:
-                    raise
-            time.sleep(0.2)
-
-    def start(self, command, shown):
-        """Start servers on ports that the kernel chooses, and check what that prints."""
-        printed = self.shell(" ".join([command, "--port page=0", *(f"--port {row.name}=0" for row in TABLE)]))
-        assert control.is_held(self.folder / "data"), printed
-        self.learn_ports()
-        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} --no-raw "$@"')
-        assert re.fullmatch(pattern_of(self.with_own_ports(shown or "...")), "".join(printed.split())), printed
-
-    def start_example(self, command, shown):
-        """Start an application as `start` does, or add it to the lab.  Learn the ports of its processes too."""
-        servers = servers_of(command.split()[2])
-        printed = self.shell(" ".join([command, "--port page=0", *(f"--port {each.name}=0" for each in servers)]))
-        assert control.is_held(self.folder / "data"), printed
-        self.learn_ports()
-        nodes = control.ask(self.folder / "data", "ps")["servers"]
-        for server in servers:
-            if server.is_application:
-                ports = [node["port"] for node in nodes if node["server"] == server.name]
-                self.ports |= dict(enumerate(ports, server.port))
-        self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} --no-raw "$@"')
-        assert re.fullmatch(pattern_of(self.with_own_ports(shown)), "".join(printed.split())), printed
 
 
 class Tourist(Learner):
@@ -227,11 +88,6 @@ class Tourist(Learner):
             self.jobs.pop().wait(DEADLINE_S)
 
 
-def pattern_of(shown):
-    """Return the regular expression for output that a tour shows.  It matches text without blanks and line ends."""
-    return ".*".join(re.escape("".join(part.split())) for part in re.split(r"(?:\.\.\.\s*)+", shown))
-
-
 @pytest.fixture(scope="module")
 def reader(tmp_path_factory):
     reader = Reader(tmp_path_factory.mktemp("clone"))
@@ -240,19 +96,6 @@ def reader(tmp_path_factory):
         yield reader
     finally:
         reader.shell(".venv/bin/mini down")
-
-
-def steps_of(session):
-    """Yield each command of a console block with its comment and its output."""
-    before, *steps = re.split(r"^\$ ", session, flags=re.M)
-    assert steps and not before, "a session begins with `$ `"
-    for step in steps:
-        line, _, shown = step.replace("\\\n", "").partition("\n")
-        command, _, comment = line.partition("  # ")
-        if command.endswith("<<EOF"):
-            document, _, shown = shown.partition("\nEOF\n")
-            command = f"{command}\n{document}\nEOF"
-        yield command.strip(), comment, shown
 
 
 def sessions_of(page, mark="run: up"):

@@ -2,7 +2,7 @@
 
 import re
 
-from tests.project.test_layers import PACKAGES, ROOT, sources
+from tests.project.rig import PACKAGES, ROOT, sources
 
 
 def test_each_quoted_message_is_in_the_source():

@@ -8,6 +8,7 @@ import pytest
 from minikafka.handlers.internal_topics import GROUP_OFFSETS, SHARE_GROUPS, TRANSACTIONS
 from minikafka.wire.messages.groups import FindCoordinatorRequest
 from minikafka.wire.messages.metadata import MetadataRequest
+from tests.minikafka.rig import WithSeparateController
 from tests.minikafka.simulated_nodes import Nodes, in_world
 from tests.waiting import eventually
 
@@ -56,16 +57,6 @@ def test_a_default_of_one_replica_among_several_brokers_gets_a_warning(count, se
         re.findall(r"One replica is the default for topic (\S+), .* Set default.replication.factor", caplog.text)
         == warned
     )
-
-
-class WithSeparateController(Nodes):
-    """Node 1 is the only controller, and the others are only brokers."""
-
-    def given(self, id: int):
-        role, listener = ("controller", "CONTROLLER://:9093") if id == 1 else ("broker", "PLAINTEXT://:9092")
-        self.settings |= {"process.roles": role, "listeners": listener, "controller.quorum.voters": "1@n1:9093"}
-        self.settings["advertised.listeners"] = listener.replace("//", f"//n{id}")
-        return super().given(id)
 
 
 @pytest.mark.parametrize(("key_type", "topic"), [(0, GROUP_OFFSETS), (1, TRANSACTIONS)])

@@ -14,9 +14,9 @@ from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.topics import DeleteTopicsRequest, ElectLeadersRequest
 from simulation.disk import SimulatedDisk
 from tests.golden.stories.fetch import fetch
-from tests.minikafka.log.test_recovery import overwrite
+from tests.minikafka.log.rig import overwrite
+from tests.minikafka.rig import registered, restart
 from tests.minikafka.simulated_nodes import Nodes, in_world
-from tests.minikafka.test_missing_folders import registered, restart
 from tests.waiting import eventually
 
 FOLDER = "data/orders-0"

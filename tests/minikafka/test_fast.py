@@ -16,24 +16,12 @@ from minikafka.records.record import Record
 from minikafka.wire.compile import decode
 from minikafka.wire.frame import request_frame, request_header, response_frame
 from minikafka.wire.messages.produce import ProduceRequest
-from tests.minikafka.replication.replicas import TOPIC_ID, WALL, batch, registration, replica
+from tests.minikafka.replication.replicas import TOPIC_ID, batch
+from tests.minikafka.rig import lone_broker
 from tests.minikafka.simulated_nodes import FAST, in_world
 
 Topic = ProduceRequest.Topic
 Part = ProduceRequest.Topic.Partition
-
-
-def lone_broker(isr=(1,), replicas=(1,)):
-    """Return a broker that leads partition 0 of "orders"."""
-    partition = replica(min_isr=1)
-    partition.update(registration(isr=isr, replicas=replicas), now_ms=0)
-    return SimpleNamespace(
-        image=SimpleNamespace(topic_ids={"orders": TOPIC_ID, "__consumer_offsets": TOPIC_ID}, topics={}),
-        partitions={(TOPIC_ID, 0): partition},
-        now_ms=lambda: 0,
-        wall_ms=lambda: WALL,
-        records_in=0,
-    )
 
 
 def produce_request(acks=-1, topic="orders", index=0, records=None, **more):

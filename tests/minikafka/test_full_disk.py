@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from minikafka.log import full_disk
+from tests.contracts.rig import SmallDisk, is_taken
 from tests.contracts.servers.kafka.full_disk import Replicated
 from tests.contracts.servers.kafka.full_disk import Reserving as OneReserving
 from tests.contracts.servers.kafka.subject import ThreeNodes
 from tests.contracts.subject import Refused, play
-from tests.contracts.test_resource_exhaustion import SmallDisk, is_taken
 
 
 class Reserving(ThreeNodes):

@@ -7,38 +7,11 @@ import pytest
 from minikafka.controller.features import MINIKAFKA_VERSION
 from minikafka.wire.errors import ErrorCode
 from tests.golden.stories.moves import listing, reassign, set_on_brokers
-from tests.minikafka.simulated_nodes import Client, Nodes, in_world
-from tests.waiting import eventually
+from tests.minikafka.rig import filled, move
+from tests.minikafka.simulated_nodes import in_world
 
 LEADER_RATE, FOLLOWER_RATE = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
 THROTTLED = {"leader_replication_throttled_replicas": "*", "follower_replication_throttled_replicas": "*"}
-
-
-def holders(nodes: Nodes, index: int = 0) -> list[int]:
-    """Return the running brokers that hold a replica of a partition of the topic t."""
-    brokers = [nodes.node[id].broker for id in nodes.ids if nodes.running(id)]
-    return [broker.me for broker in brokers if (broker.image.topic_ids.get("t"), index) in broker.partitions]
-
-
-async def move(nodes: Nodes, client: Client, target: list[int], partitions: int = 1) -> float:
-    """Move partitions of the topic t, and return after how many seconds they had arrived."""
-    now = asyncio.get_running_loop().time
-    began = now()
-    await client.ask(reassign(*(("t", index, target) for index in range(partitions))), 1)
-    while (await client.ask(listing(), 0)).topics:  # noqa: ASYNC110 — asked over the network
-        await asyncio.sleep(0.05)
-    await eventually(lambda: all(holders(nodes, index) == sorted(target) for index in range(partitions)))
-    return now() - began
-
-
-async def filled(nodes: Nodes, partitions: int, batches: int, size: int, **configs: str) -> Client:
-    """Create the topic t on broker 1, with `batches` of `size` bytes in each partition."""
-    client = await nodes.connect()
-    await client.create("t", partitions, **configs)
-    await move(nodes, client, [1], partitions)
-    for index in list(range(partitions)) * batches:
-        assert (await client.produce("t", bytes(size), index=index)).error_code == 0
-    return client
 
 
 @pytest.mark.heavy

@@ -13,7 +13,7 @@ from minikafka.transactions.state import transaction_from
 from minikafka.wire.messages.groups import FindCoordinatorRequest
 from tests.golden.transactional import Producer
 from tests.minikafka.compaction.logs import clean, end, new_log, roll, shown, write
-from tests.minikafka.log.fixtures import NOW
+from tests.minikafka.log.rig import NOW
 from tests.minikafka.simulated_nodes import FAST, in_world
 
 PACKAGE = Path(__file__).parents[2] / "minikafka"

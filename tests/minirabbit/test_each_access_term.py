@@ -10,7 +10,7 @@ from minirabbit.definitions.access import BadUser, Permission, User, check, chec
 from minirabbit.errors import SyntaxFault
 from minirabbit.management.site import is_local
 from minirabbit.wire.methods import ConnectionOpenOk, QueueDeclare
-from tests.minirabbit.management.test_site import site
+from tests.minirabbit.management.rig import site
 from tests.minirabbit.memory_client import Client, make_broker
 
 

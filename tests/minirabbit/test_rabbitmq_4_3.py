@@ -17,7 +17,7 @@ from simulation.disk import SimulatedDisk
 from tests.minirabbit import memory_client
 from tests.minirabbit.brokers import broker_on, publish
 from tests.minirabbit.cluster.memory_cluster import QUORUM, Cluster
-from tests.minirabbit.management.test_site import site
+from tests.minirabbit.management.rig import site
 
 GET = m.BasicGet(queue="q")
 NACK = m.BasicNack(0, multiple=True, requeue=True)

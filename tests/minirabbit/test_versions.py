@@ -15,7 +15,7 @@ from tests.golden.rabbit.cluster import cluster_world
 from tests.golden.rabbit.ours import OurWorld
 from tests.golden.rabbit.replay import NEED_A_PROCESS, known_differences, unlike
 from tests.minirabbit.cluster.whole_nodes import Nodes, on_three_nodes
-from tests.minirabbit.management.test_site import site
+from tests.minirabbit.management.rig import site
 
 FOUR = Given("rabbitmq_version", ["4.2"], "")
 ROWS = known_differences(four.DEFAULTS.with_name("four_differences.tsv"))

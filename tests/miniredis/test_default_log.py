@@ -6,9 +6,9 @@ import pytest
 import redis
 
 from tests.oracles.real_redis import real_redis
+from tests.released.rig import unpack
 from tests.released.sources import since
 from tests.released.stores import IN_REDIS, read_redis
-from tests.released.test_folders import unpack
 from tooling.processes.peer import running
 from tooling.processes.redis import mini_redis_command, redis_answers
 

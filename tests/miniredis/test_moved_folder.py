@@ -8,7 +8,7 @@ import pytest
 from durable.system import is_byte_locked
 from mini_infra.testing import Redis, ServerError
 from miniredis.process.file_claims import byte_of
-from tests.miniredis.test_main import said
+from tests.miniredis.rig import said
 from tests.waiting import until
 from tooling.processes.redis import redis_server
 

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.keyspace.test_shards import LINES
+from tests.miniredis.keyspace.rig import LINES
 
 
 def test_a_pipeline_is_answered_in_order():

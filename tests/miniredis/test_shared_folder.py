@@ -6,7 +6,7 @@ from mini_infra.testing import Redis, ServerError
 from miniredis.main import PROGRAM
 from serving.program import load
 from serving.readers import read_arguments
-from tests.miniredis.test_main import said
+from tests.miniredis.rig import said
 from tests.waiting import until
 from tooling.processes.redis import mini_redis as ours
 

@@ -10,13 +10,13 @@ import pytest
 from miniredis.rdb.snapshots import snapshot
 from miniredis.settings.options import OPTIONS
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.rdb.test_snapshots import loaded
+from tests.miniredis.rdb.keyspaces import loaded
 from tests.oracles.comparer import compare, judge
 from tests.oracles.files_of_7_4 import KEYS, contents, fill
 from tests.oracles.generators import hash_expiry
 from tests.oracles.real_redis import REDIS_7_4, RawClient, real_redis
 from tests.oracles.replication import DIRECTIVES, ask, field, replicate
-from tests.oracles.test_tables import COMMANDS_OF_7_4, by_name, parsed
+from tests.oracles.rig import COMMANDS_OF_7_4, by_name, parsed
 from tests.waiting import until
 from tooling.processes.redis import mini_redis
 

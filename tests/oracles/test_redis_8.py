@@ -11,10 +11,10 @@ from miniredis.persistence.aof_reader import AofError
 from miniredis.rdb.format import RdbRefused
 from miniredis.replication.replica import REFUSAL_WAIT_S
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.persistence.test_aof_reader import replay
-from tests.miniredis.rdb.test_snapshots import loaded
+from tests.miniredis.persistence.rig import replay
+from tests.miniredis.rdb.keyspaces import loaded
 from tests.miniredis.replication.harness import Harness, snapshot_of
-from tests.miniredis.replication.test_replica import commands, with_length
+from tests.miniredis.replication.rig import commands, with_length
 from tests.oracles.comparer import compare, judge
 from tests.oracles.files_of_8 import UNSUPPORTED, recorded, state
 from tests.oracles.generators import everyday_8, streams_8, strings_8

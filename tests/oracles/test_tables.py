@@ -5,20 +5,18 @@ Each difference between 7.2 and the installed 7.0.15 is listed here with its rea
 
 import re
 
-import hiredis
 import pytest
 
 from miniredis.settings.options import OPTIONS
 from tests.miniredis.engine_fixtures import Redis
 from tests.oracles.real_redis import real_redis
+from tests.oracles.rig import COMMANDS_OF_7_4, by_name, parsed
 
 pytestmark = pytest.mark.slow
 
 COLUMNS = ("name", "arity", "flags", "first key", "last key", "step", "categories", "tips", "key specifications")
 
 COMMANDS_OF_7_2 = {"client|no-touch", "client|setinfo", "cluster|myshardid", "waitaof"}
-COMMANDS_OF_7_4 = {"hexpire", "hpexpire", "hexpireat", "hpexpireat", "hpersist", "httl", "hpttl", "hexpiretime",
-                   "hpexpiretime"}  # fmt: skip
 COMMANDS_OF_8 = {"hgetdel", "hgetex", "hsetex", "delex", "digest", "increx", "msetex", "xackdel", "xdelex"}
 ROWS_OF_7_2 = {
     ("zrank", "arity"): "WITHSCORE",
@@ -59,22 +57,6 @@ VALUES = ("foo", "", "-1", "0", "1", "99999999999999999999", "YES", "100mb", "1 
 def real():
     with real_redis() as client:
         yield client
-
-
-def parsed(reply):
-    reader = hiredis.Reader(encoding="utf-8")
-    reader.feed(reply)
-    return reader.gets()
-
-
-def by_name(rows):
-    """Return commands and subcommands by name.  A remark on a key is prose, so only its presence is kept."""
-    found = {}
-    for row in rows:
-        specs = [dict(zip(spec[::2], spec[1::2], strict=True)) for spec in row[8]]
-        found[row[0]] = [*row[:8], [{**spec, "notes": "notes" in spec} for spec in specs]]
-        found |= by_name(row[9])
-    return found
 
 
 def test_every_row_of_the_command_table_is_as_the_real_one(real):

@@ -5,12 +5,12 @@ from contextlib import closing
 import pytest
 
 from tests.page.chromium import LAUNCH
-from tests.page.visitor import TIMEOUT_MS, Lab
+from tests.page.visitor import TIMEOUT_MS, Dashboard
 
 
 @pytest.fixture(scope="module")
 def lab(request, tmp_path_factory):
-    with closing(Lab(tmp_path_factory.mktemp("project"), getattr(request.module, "PROGRAM", ()))) as lab:
+    with closing(Dashboard(tmp_path_factory.mktemp("project"), getattr(request.module, "PROGRAM", ()))) as lab:
         lab.up(request.module.SERVERS)
         yield lab
 

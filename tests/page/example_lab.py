@@ -1,20 +1,18 @@
 """An application as `mini example` starts it, for the tests of its page."""
 
-import json
 import os
-import subprocess
 from contextlib import closing, contextmanager
 
 from lab.project.examples import servers_of
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
+from tests.terminal import Terminal
 from tests.waiting import until
-from tooling.processes.child import environment, our_program
 
 
 @contextmanager
 def example_page(name, folder):
-    """Yield the application's page in a browser, and a function that runs a command of `mini` on its lab.
+    """Yield the application's page in a browser, and a terminal beside its lab.
 
     The page's last state must pass axe-core.  With PAGE_PICTURES set to a folder, a picture of that state is kept there.
     """
@@ -22,17 +20,13 @@ def example_page(name, folder):
 
     expect.set_options(timeout=30_000)
 
-    def mini(*words):
-        command = our_program("cli.main", *words, f"--data={folder / 'data'}")
-        done = subprocess.run(command, cwd=folder, env=environment(), capture_output=True, text=True, timeout=180)
-        assert done.returncode == 0, done.stderr
-        assert "mini.toml" not in done.stdout + done.stderr, "the folder has no such file to warn of"
-        return done.stdout
-
-    servers = [*(server.name for server in servers_of(name)), "page"]
+    mini = Terminal(f"{{}} --data={folder / 'data'}", folder=folder)
+    ports = " ".join(f"--port={server.name}=0" for server in servers_of(name))
     try:
-        mini("example", name, "-d", "--no-browser", *(f"--port={server}=0" for server in servers))
-        (address,) = (row["address"] for row in json.loads(mini("ps", "--json")) if row["name"] == f"{name}-lb")
+        started = mini.run(f"example {name} -d --no-browser --port=page=0 {ports}")
+        assert started.exit_code == 0, started
+        assert "mini.toml" not in started.output, "the folder has no such file to warn of"
+        address = mini.wait()[f"{name}-lb"]["address"]
         with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
             page, errors = browser.new_context().new_page(), []
             page.on("pageerror", lambda error: errors.append(error))

@@ -8,7 +8,7 @@ from pathlib import Path
 from playwright.sync_api import sync_playwright
 
 from tests.page.chromium import LAUNCH
-from tests.page.visitor import Lab, expect_more, node
+from tests.page.visitor import Dashboard, expect_more, node
 
 
 def photograph(lab, picture):
@@ -22,7 +22,7 @@ def photograph(lab, picture):
 
 
 if __name__ == "__main__":
-    with tempfile.TemporaryDirectory() as folder, closing(Lab(Path(folder))) as lab:
+    with tempfile.TemporaryDirectory() as folder, closing(Dashboard(Path(folder))) as lab:
         lab.up(servers=())
-        lab.mini("traffic", "start")
+        lab.mini("traffic start")
         photograph(lab, sys.argv[1])

@@ -33,13 +33,14 @@ def test_two_users_talk_while_a_server_and_redis_die(tmp_path):
         expect(ann.get_by_role("log")).to_contain_text("<img src=x")
         expect(ann.get_by_role("navigation")).to_contain_text("bob online")
 
-        mini("kill", ann.get_by_role("status").inner_text().split()[-1], "redis")
+        her_server = ann.get_by_role("status").inner_text().split()[-1]
+        mini(f"kill {her_server} redis")
         enter(ann, "Message", "Are you still there?")
         expect(ann.get_by_role("log")).to_contain_text("not yet acknowledged")
         ann.reload()
         expect(ann.get_by_text("Redis is down")).to_be_visible()
         expect(ann.get_by_label("Password")).to_be_hidden()
-        mini("start", "redis")
+        mini("start redis")
         expect(bob.get_by_role("log")).to_contain_text("still there?")
         ann.get_by_label("Transport").select_option("long polling")
         enter(ann, "Message", "Now I poll too.")

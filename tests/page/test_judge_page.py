@@ -27,7 +27,7 @@ def test_submissions_are_judged_while_nodes_are_dead(tmp_path):
             expect(page.locator("#totals")).to_contain_text("solved: <img src=x> 1")
         assert changes(page) == 2
 
-        mini("kill", "judge-worker-1", "rabbit-1")
+        mini("kill judge-worker-1 rabbit-1")
         expect(page.locator("#totals")).to_contain_text("1 dead")
         expect(page.locator("#totals td").filter(has_text=re.compile("submitted|judged"))).to_have_text(
             ["2 submitted", "1 judged"]

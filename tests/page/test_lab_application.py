@@ -4,9 +4,9 @@ from contextlib import closing
 
 import pytest
 
-from tests.lab.test_application import LB_TOML, command, write_shop
+from tests.lab.projects import LB_TOML, command, write_shop
 from tests.page.accessibility import violations
-from tests.page.visitor import Lab, expect, node, press, visit
+from tests.page.visitor import Dashboard, expect, node, press, visit
 
 
 @pytest.fixture(scope="module")
@@ -15,7 +15,7 @@ def lab(tmp_path_factory):
     write_shop(folder)
     with (folder / "mini.toml").open("a") as file:
         file.write("[demo]\n" + command("worker", "-c", "import time; time.sleep(600)"))
-    with closing(Lab(folder)) as lab:
+    with closing(Dashboard(folder)) as lab:
         lab.up([])
         yield lab
 
@@ -35,7 +35,7 @@ def test_the_balancer_stands_before_its_true_pool_and_a_command_has_the_buttons_
     assert violations(page) == []
 
     (lab.folder / "lb.toml").write_text(LB_TOML.replace("{web-2.port}", "{demo-2.port}"))
-    lab.mini("lb", "reload")
+    lab.mini("lb reload")
     expect(panel_of_lb(page)).to_contain_text("demo-2")
     expect(panel_of_lb(page)).not_to_contain_text("web-2")
     expect(node(page, "web-2", "running")).to_be_visible()

@@ -5,10 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from tests.lab.test_application import WEB, command
+from tests.lab.projects import WEB, command
 from tests.page.accessibility import violations
 from tests.page.geometry import collisions
-from tests.page.visitor import Lab, event, expect, node, press, unfold, visit
+from tests.page.visitor import Dashboard, event, expect, node, press, unfold, visit
 
 API = "payment-service-api"
 WORKER = """
@@ -46,7 +46,7 @@ def lab(tmp_path_factory):
     (folder / "lb.toml").write_text(LB_TOML)
     (folder / "web.py").write_text(WEB)
     (folder / "worker.py").write_text(WORKER)
-    with closing(Lab(folder)) as lab:
+    with closing(Dashboard(folder)) as lab:
         lab.up([])
         yield lab
 

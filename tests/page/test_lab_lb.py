@@ -98,7 +98,7 @@ def test_a_healthy_standby_is_called_one(page, lab):
         expect(backend(page, "demo-3").locator(".bad")).to_have_count(0)
     finally:
         file.write_text(listed)
-        lab.mini("lb", "reload")
+        lab.mini("lb reload")
 
 
 def test_an_experiment_that_needs_more_nodes_says_so_and_has_no_button(page):

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.lb.forward_proxy.outside import PUBLIC
-from tests.lb.forward_proxy.test_clients import start_two_sites
+from tests.lb.forward_proxy.rig import start_two_sites
 from tests.lb.rig import ok, on_sockets
 from tests.page.chromium import LAUNCH
 

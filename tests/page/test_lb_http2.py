@@ -4,8 +4,7 @@ from collections import Counter
 
 from tests.certificates import self_signed
 from tests.page.chromium import LAUNCH
-from tests.page.test_lb_page import SITE
-from tests.page.test_rabbit_page import expect
+from tests.page.rig import SITE, expect
 from tooling.processes.child import our_program
 from tooling.processes.lb import admin_call, distinct_ports, mini_lb_command, nginx_command, running
 

@@ -3,22 +3,12 @@
 from contextlib import asynccontextmanager
 
 from tests.lb.cache import cached
-from tests.lb.rig import on_sockets
-from tests.lb.test_real_peers import running_site
-from tests.lb.test_server import admin_of
+from tests.lb.real_peers import running_site
+from tests.lb.rig import admin_of, on_sockets
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 from tests.page.gestures import async_second_click, changes, watch
-from tests.page.test_rabbit_page import expect
-
-SITE = {
-    "index.html": '<link rel="stylesheet" href="a.css"><h1></h1><img src="a.svg"><script src="a.js"></script>',
-    "a.css": "h1 { color: rgb(1, 2, 3) }",
-    "a.svg": '<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"/>',
-    "a.js": """const socket = new WebSocket(`ws://${location.host}/app/talk`);
-        socket.onopen = () => socket.send("hello");
-        socket.onmessage = event => document.querySelector("h1").textContent = event.data;""",
-}
+from tests.page.rig import SITE, expect
 
 
 @asynccontextmanager

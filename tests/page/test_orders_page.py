@@ -42,14 +42,14 @@ def test_sagas_of_both_kinds_are_shown_and_go_on_after_a_kill(tmp_path):
         second_click(page)
         assert changes(page) == 2
 
-        mini("kill", "orders-stock", "kafka-1")
+        mini("kill orders-stock kafka-1")
         order("lamp", "choreography")
         expect(page.locator("#stock")).to_have_class("stale")
         expect(page.locator("#accounts")).to_contain_text("ada$9,975.00$25.00")
         expect(rows.first).to_contain_text("pending")
         page.get_by_role("button", name="Send it again").click()
         expect(status).to_contain_text("Nothing new")
-        mini("start", "orders-stock")
+        mini("start orders-stock")
         expect(page.locator("#stock")).to_contain_text("lamp191")
 
         before = changes(page)

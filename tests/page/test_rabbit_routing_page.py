@@ -2,7 +2,7 @@
 
 from minirabbit.wire.methods import ExchangeDeclare, QueueBind, QueueDeclare
 from tests.page.gestures import async_second_click, changes, watch
-from tests.page.test_rabbit_page import expect, next_refresh, opened_page
+from tests.page.rig import expect, next_refresh, opened_page
 
 
 def box(page, kind, name):

@@ -1,6 +1,6 @@
 """The file of `mini chaos server --report` in Chromium."""
 
-from tests.lab.test_report import MARKUP, loses_as_allowed, run, violates_a_guarantee
+from tests.lab.rig import MARKUP, loses_as_allowed, run, violates_a_guarantee
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 

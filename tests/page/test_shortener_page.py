@@ -44,7 +44,7 @@ def test_links_are_made_and_followed_while_nodes_are_dead(tmp_path):
             time_out("/links")
             expect(page.get_by_role("alert")).to_contain_text("No server answers. The link may have been made")
 
-        mini("kill", "redis", "kv-1", "shortener-1")
+        mini("kill redis kv-1 shortener-1")
         page.get_by_label("Kind of id").select_option("snowflake")
         shorten(f"{page.url}health")
         expect(newest).to_contain_text("healthshortener-2")

@@ -9,7 +9,7 @@ from importlib.util import resolve_name
 
 import pytest
 
-from tests.project.test_layers import PACKAGES, ROOT, import_statements, sources
+from tests.project.rig import PACKAGES, ROOT, import_statements, sources
 
 LARGEST_CYCLE = {
     "chaos": 2,

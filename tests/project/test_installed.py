@@ -19,7 +19,7 @@ import pytest
 from mini_infra.our_packages import OF_THE_COMMAND
 from mini_infra.package_page import PackagePage
 from mini_infra.testing.kafka_security import certificates
-from tests.manual.test_surface import OFFERED
+from tests.manual.rig import OFFERED
 from tests.waiting import until
 from tooling.processes.child import free_port
 from tooling.processes.redis import redis_answers

@@ -16,22 +16,7 @@ from typing import NamedTuple
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-LAYERS = (
-    ("cli",),
-    ("learn",),
-    ("examples",),
-    ("bench", "lab"),
-    ("mini_infra",),
-    ("chaos",),
-    ("tooling",),
-    ("lb",),
-    ("kvstore", "minikafka", "minirabbit", "miniredis", "ratelimit"),
-    ("hashring", "raft", "simulation"),
-    ("durable", "serving"),
-)
-"""From the top to the bottom.  A package may import only the packages of the rows below its own."""
-PACKAGES = tuple(sorted(package for layer in LAYERS for package in layer))
+from tests.project.rig import LAYERS, PACKAGES, ROOT, import_statements, name_of, sources
 
 IMPORTS_ONLY = {
     "examples": {"ratelimit"},
@@ -148,23 +133,6 @@ FORBIDDEN_CALLS = {
 }  # fmt: skip
 
 
-def sources(*packages: str) -> list[Path]:
-    return [path for package in packages for path in sorted((ROOT / package).rglob("*.py"))]
-
-
-def statements(node):
-    """Yield all statements below a node.  That is a tenth of what `ast.walk` visits."""
-    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
-        for child in getattr(node, field, ()):
-            yield child
-            yield from statements(child)
-
-
-@cache
-def import_statements(path: Path) -> list[ast.Import | ast.ImportFrom]:
-    return [node for node in statements(ast.parse(path.read_text())) if isinstance(node, ast.Import | ast.ImportFrom)]
-
-
 class Source(NamedTuple):
     """What the rules need to know of a file.  To keep all syntax trees would slow the garbage collector down."""
 
@@ -204,10 +172,6 @@ def read(path: Path) -> Source:
 
 def imports(path: Path) -> list[tuple[str, bool]]:
     return read(path).imports
-
-
-def name_of(path: Path) -> str:
-    return path.relative_to(ROOT).as_posix()
 
 
 def package_of(name: str) -> str:

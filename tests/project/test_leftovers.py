@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.project.test_tiers import ROOT
+from tests.project.rig import ROOT
 
 SUITE = """
 import signal, subprocess, sys, pytest, tests.leftovers

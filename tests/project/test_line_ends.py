@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from tests.project.test_layers import ROOT
+from tests.project.rig import ROOT
 
 SAMPLES = ("tooling/create-venv", "tooling/install", ".ci/run", "Makefile", "tests/golden/kafka/schemas.txt")
 APPEND_ONLY_FILE = b"*1\r\n$4\r\nPING\r\n"

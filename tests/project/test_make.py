@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.project.test_layers import ROOT
+from tests.project.rig import ROOT
 
 PYTHON = """#!{python} -IS
 # Claims to be another version.  Its environments have a pip that does nothing.

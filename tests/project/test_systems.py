@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.project.test_layers import PACKAGES, name_of, sources
+from tests.project.rig import PACKAGES, name_of, sources
 
 THE_PLACE = {"serving/system.py", "durable/system.py"}
 DIFFERS = re.compile(

@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 import pytest
 
+from tests.project.rig import ROOT
 from tests.tiers import COLLECTED, SUBJECTS, is_about, may_be_about, may_have_tier, tier_of_test
 
-ROOT = Path(__file__).parents[2]
 PROJECT = {
     "tests/test_kafka": """
         import pytest

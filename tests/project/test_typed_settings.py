@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.project.test_layers import name_of, sources
+from tests.project.rig import name_of, sources
 from tests.project.typed_settings import ROOT, VIEWS, table_at, text_of
 
 TABLES = {name: place for classes in VIEWS.values() for name, place in classes.items()}

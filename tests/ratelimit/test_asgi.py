@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 
 import fastapi
 import http_sf
-import httpx
 import pytest
 from starlette.applications import Starlette
 from starlette.middleware import Middleware
@@ -19,13 +18,9 @@ from ratelimit.config.rules_file import RulesError, read_rules
 from ratelimit.config.watched_file import SETTLE_MS
 from ratelimit.stores.failing import GuardedStore
 from ratelimit.stores.memory import MemoryStore
+from tests.ratelimit.rig import NOW, client_of, store
 
-NOW = 1_700_000_000_000
 TWO = '[[rules]]\nname = "per-address"\nwho = "ip"\nlimit = "2 per minute"\n'
-
-
-def store():
-    return MemoryStore(now_ms=lambda: NOW)
 
 
 async def hello(request):
@@ -43,13 +38,6 @@ def starlette(rules, **options):
     limited = Middleware(RateLimitMiddleware, rules=rules, now_ms=lambda: NOW, **options)
     routes = [Route("/", hello), WebSocketRoute("/ws", socket), Mount("/sub", routes=[Route("/x", hello)])]
     return Starlette(routes=routes, middleware=[limited])
-
-
-@asynccontextmanager
-async def client_of(app, **options):
-    transport = httpx.ASGITransport(app, **options)
-    async with httpx.AsyncClient(transport=transport, base_url="http://test") as client:
-        yield client
 
 
 async def test_the_third_of_two_per_minute_is_denied_with_all_that_a_client_wants_to_know():

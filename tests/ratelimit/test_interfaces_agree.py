@@ -27,7 +27,7 @@ from ratelimit.wsgi import RateLimitMiddleware as WsgiMiddleware
 from serving.background import Background
 from serving.config import Given
 from tests.miniredis.live_server import live_server
-from tests.ratelimit.test_wsgi import call, hello
+from tests.ratelimit.rig import call, hello
 
 RULES = """
 [client]

@@ -12,8 +12,7 @@ from ratelimit.routes import TooManyRequests
 from ratelimit.stores.failing import GuardedStore
 from ratelimit.stores.redis_link import RedisLink
 from tests.contracts.options.probes import AsyncDown
-from tests.ratelimit.test_asgi import client_of, store
-from tests.ratelimit.test_routes import limit_of, statuses_of
+from tests.ratelimit.rig import client_of, limit_of, statuses_of, store
 
 RULE = '[[rules]]\nname = "all"\nlimit = "2 per minute"\n'
 ALL, HOURLY = '"all";r=1;t=30', '"100 per hour";r=99;t=3564'

@@ -4,7 +4,7 @@ import pytest
 
 from ratelimit import AsyncLimiter, Limit, Limiter, MemoryStore, RateLimited
 from ratelimit.stores.redis import RedisStore
-from tests.ratelimit.stores.test_memory import Time
+from tests.ratelimit.stores.rig import Time
 
 
 class Sleeper(Time):

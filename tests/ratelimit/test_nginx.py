@@ -7,7 +7,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from tests.ratelimit.test_server import live_service
+from tests.ratelimit.rig import AROUND, live_service
 from tooling.processes.child import Child, free_port
 from tooling.processes.lb import program
 
@@ -19,15 +19,6 @@ trusted_proxies = ["127.0.0.1"]
 name = "each"
 who = "ip"
 limit = "2 per minute"
-"""
-AROUND = """
-daemon off; pid {at}/pid; error_log stderr; events {{}}
-http {{
-    access_log off;
-    client_body_temp_path {at}/1; proxy_temp_path {at}/2; fastcgi_temp_path {at}/3;
-    uwsgi_temp_path {at}/4; scgi_temp_path {at}/5;
-    server {{ listen 127.0.0.1:{port}; {snippet} }}
-}}
 """
 
 

@@ -10,7 +10,7 @@ from ratelimit.limit import BUCKETS
 from ratelimit.stores.failing import GuardedStore
 from ratelimit.stores.redis import RedisStore
 from ratelimit.stores.redis_link import RedisLink
-from tests.ratelimit.test_server import Dead
+from tests.ratelimit.rig import Dead
 from tests.ratelimit.traces import START_MS
 
 VARIANTS = [

@@ -23,7 +23,6 @@ from ratelimit import (
     Limit,
     Limiter,
     LimitError,
-    MemoryStore,
     RateLimited,
     RateLimitMiddleware,
     RouteLimit,
@@ -34,11 +33,7 @@ from ratelimit.stores.redis import RedisStore
 from tests.contracts.clients.simulated import scope_of
 from tests.contracts.clients.topologies import OneRedis
 from tests.contracts.subject import play
-from tests.ratelimit.test_asgi import NOW, client_of
-
-
-def limit_of(limit, **options):
-    return RouteLimit(limit, store=MemoryStore(now_ms=lambda: NOW), **options)
+from tests.ratelimit.rig import client_of, limit_of, statuses_of
 
 
 def shop(limit):
@@ -193,11 +188,6 @@ async def test_a_key_that_is_a_memory_address_is_refused():
     limit = limit_of("9/minute", key=lambda request: type("Account", (), {})())
     with pytest.raises(TypeError, match="Account has no text but its memory address"):
         await limit.count(Request({"type": "http"}))
-
-
-async def statuses_of(app, *paths):
-    async with client_of(app) as client:
-        return [(await client.get(path)).status_code for path in paths]
 
 
 def in_an_included_router(*mounts):

@@ -6,7 +6,7 @@ import pytest
 
 from ratelimit.timeout import PauseAwareTimeout
 from simulation.world import World
-from tests.ratelimit.stores.test_redis_link import failure, in_world
+from tests.ratelimit.stores.rig import failure, in_world
 
 
 async def stand_still(world, host, after_s, seconds):

@@ -19,9 +19,9 @@ from tests.released.clusters import (
     placement,
     redis_nodes_in,
 )
+from tests.released.rig import unpack
 from tests.released.sources import since
 from tests.released.stores import IN_REDIS, TIMEOUT_S, read_redis
-from tests.released.test_folders import unpack
 from tests.waiting import until
 from tooling.processes.redis_ha import MASTER_NAME, SENTINELS, SERVERS
 

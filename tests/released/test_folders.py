@@ -12,6 +12,7 @@ import pytest
 import redis
 
 from mini_infra.testing import Rabbit, Redis, ServerError
+from tests.released.rig import unpack
 from tests.released.sources import since
 from tests.released.stores import (
     FIELD_DEADLINES,
@@ -31,11 +32,6 @@ from tests.released.stores import (
     read_redis,
     read_returned,
 )
-
-
-def unpack(release, name, folder):
-    archive = Path(__file__).with_name(f"folders_{release}") / f"{name}.tar.xz"
-    subprocess.run(["tar", "--no-same-owner", "-xf", archive, "-C", folder], check=True)
 
 
 def check_opens_whole(name, folder):

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.released.clusters import BATCHED, LETTERS
+from tests.released.rig import unpack
 from tests.released.sources import since
 from tests.released.stores import (
     IN_RABBIT,
@@ -22,7 +23,6 @@ from tests.released.stores import (
     read_rabbit,
     read_returned,
 )
-from tests.released.test_folders import unpack
 from tooling.processes.rabbit_cluster import Cluster
 
 

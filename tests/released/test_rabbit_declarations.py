@@ -9,9 +9,9 @@ import pytest
 from chaos.planted import Change
 from minirabbit.queues.arguments import check_declaration
 from tests.released.declarations import VERSIONS, WITNESSES
+from tests.released.rig import unpack
 from tests.released.sources import COMMITS, Source, since, with_bug
 from tests.released.stores import guest_channel
-from tests.released.test_folders import unpack
 from tooling.processes.child import ROOT
 from tooling.processes.rabbit_cluster import Cluster
 

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from cli.rabbit import rabbit
 from durable.real_disk import RealDisk
 from mini_infra.testing import Rabbit
+from tests.released.rig import unpack
 from tests.released.stores import IN_RABBIT, channel_of, ports_of, read_rabbit
-from tests.released.test_folders import unpack
 
 pytestmark = pytest.mark.slow
 

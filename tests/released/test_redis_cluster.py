@@ -8,8 +8,8 @@ import redis
 from mini_infra.testing import RedisCluster
 from miniredis.keyspace.slots import key_slot
 from tests.released.clusters import RESHARDED_KEYS, ask, follows
+from tests.released.rig import unpack
 from tests.released.sources import since
-from tests.released.test_folders import unpack
 from tests.resharding import finish_move
 from tests.waiting import until
 from tooling.processes.redis_cluster import update_addresses

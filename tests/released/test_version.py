@@ -5,7 +5,7 @@ import re
 from click.testing import CliRunner
 
 from cli.main import main
-from tests.project.test_layers import ROOT
+from tests.project.rig import ROOT
 
 
 def test_the_version_is_the_top_heading_of_the_changelog():

@@ -6,7 +6,7 @@ from aiohttp import ClientSession
 from aiohttp.test_utils import make_mocked_request
 
 from serving.site import REQUESTS_PER_TURN, Guard
-from tests.serving.test_site import BROWSER, ask, running
+from tests.serving.rig import BROWSER, ask, running
 
 
 async def test_a_browser_that_names_no_origin_may_send_a_change():

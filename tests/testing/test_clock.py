@@ -7,8 +7,7 @@ import pytest
 import redis
 
 from mini_infra.testing import RateLimiter, Redis, RedisWithSentinels, ServerError
-from tests.testing.test_fixtures import RULES, http
-from tests.testing.test_server import pytest_in
+from tests.testing.rig import RULES, http, pytest_in
 
 
 def hours_ahead(client):

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from mini_infra.testing import KafkaCluster, KeyValueCluster, Rabbit, ServerError
-from tests.testing.test_fixtures import add_to_kafka, add_to_kv, http
+from tests.testing.rig import add_to_kafka, add_to_kv, http
 from tests.waiting import until
 from tooling.processes.child import free_port
 from tooling.processes.kv import stats_at

@@ -1,56 +1,15 @@
 """Every fixture, as a user's project uses it.  test_installed.py also runs this file against an installed wheel."""
 
-import asyncio
-import json
 import os
 import socket
-from http.client import HTTPConnection
-from urllib.parse import urlsplit
 
-import pika
 import pytest
 import redis
-from confluent_kafka import Producer
 
 from mini_infra.testing import Kafka, KeyValueStore, Rabbit, RateLimiter, Redis
-
-RULES = '[[rules]]\nname = "two"\nwho = "ip"\nlimit = "2 per day"\nalgorithm = "sliding_window_log"\n'
-
-
-def http(url, method, path, body=None, headers=None):
-    connection = HTTPConnection("127.0.0.1", urlsplit(url).port, timeout=30)
-    connection.request(method, path, body, {"Content-Type": "text/plain", **(headers or {})})
-    with connection.getresponse() as answer:
-        return answer.status, answer.read()
-
+from tests.testing.rig import RULES, add_to_kafka, add_to_kv, add_to_rabbit, add_to_redis, http, in_process
 
 # Each of these makes one acknowledged change, and returns how many the server holds.
-
-
-def add_to_redis(url):
-    with redis.Redis.from_url(url) as client:
-        return client.incr("count")
-
-
-def add_to_kafka(url):
-    producer, offsets = Producer({"bootstrap.servers": url}), []
-    producer.produce("topic", b"x", on_delivery=lambda error, record: offsets.append(record.offset()))
-    producer.flush(30)
-    return offsets[0] + 1
-
-
-def add_to_rabbit(url):
-    with pika.BlockingConnection(pika.URLParameters(url)) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        before = channel.queue_declare("queue", durable=True).method.message_count
-        channel.basic_publish("", "queue", b"x", pika.BasicProperties(delivery_mode=2))
-        return before + 1
-
-
-def add_to_kv(url):
-    assert http(url, "POST", "/buckets/b/keys", b"x")[0] == 201
-    return len(json.loads(http(url, "GET", "/buckets/b/keys?keys=true")[1])["keys"])
 
 
 STORES = {
@@ -133,16 +92,6 @@ def test_a_session_variant_keeps_its_data_beside_the_tests_own_server(
     assert filled_stores == [1, 1, 1, 1]
     assert add_to_redis(redis_url) == 1
     assert redis_client_session.get("count") == b"1"
-
-
-def in_process(server, use):
-    async def run():
-        async with server.in_process() as url:
-            result = await asyncio.to_thread(use, url)
-        assert asyncio.all_tasks() == {asyncio.current_task()}
-        return result
-
-    return asyncio.run(run())
 
 
 @pytest.mark.parametrize("name", STORES)

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Producer
 
 from mini_infra.testing import Redis, ServerError
-from tests.testing.test_fixtures import add_to_kv, add_to_rabbit, add_to_redis, http
+from tests.testing.rig import add_to_kv, add_to_rabbit, add_to_redis, http
 from tooling.processes.child import free_port
 
 USES = {

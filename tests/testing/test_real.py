@@ -6,7 +6,7 @@ To try Apache Kafka and RabbitMQ too, run `pytest --mini-real` on test_fixtures.
 import pytest
 
 from mini_infra.testing import Redis, ServerError
-from tests.testing.test_server import pytest_in
+from tests.testing.rig import pytest_in
 from tooling.processes import rabbit
 
 SUITE = """

@@ -11,16 +11,11 @@ import pytest
 
 from mini_infra.testing import Redis, ServerError
 from tests.systems import runs
-from tests.testing.test_fixtures import add_to_kafka, add_to_rabbit, add_to_redis
+from tests.testing.rig import add_to_kafka, add_to_rabbit, add_to_redis, pytest_in
 from tests.waiting import until
 from tooling.processes.child import ROOT, Child, our_program
 from tooling.processes.lb import distinct_ports
 from tooling.processes.redis import redis_answers
-
-
-def pytest_in(folder, *words):
-    command = [sys.executable, "-m", "pytest", "-q", "-c", os.devnull, "--rootdir", folder, *words]
-    return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=120)
 
 
 def test_a_bad_setting_is_reported_in_the_servers_words_and_leaves_nothing():

@@ -7,7 +7,7 @@ import pytest
 import redis
 
 from mini_infra.testing import Kafka, KeyValueStore, LoadBalancer, Rabbit, RateLimiter, Redis, ServerError
-from tests.testing.test_fixtures import add_to_kafka, add_to_kv, add_to_rabbit, add_to_redis, http, in_process
+from tests.testing.rig import add_to_kafka, add_to_kv, add_to_rabbit, add_to_redis, http, in_process
 from tooling.processes.child import free_port
 
 ODD = "p@ss:/ w%rd"

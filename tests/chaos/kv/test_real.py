@@ -12,7 +12,7 @@ from chaos.kv.real import CHAOS_TESTS
 from chaos.real import run
 from cli.main import main
 from lab.servers import kv_server
-from tests.lab.test_supervisor import lab
+from tests.lab.rig import lab
 from tests.waiting import eventually
 from tooling.processes.kv import http
 

@@ -12,7 +12,7 @@ from chaos.frame import report_lines
 from chaos.lb.real import CHAOS_TESTS
 from chaos.real import run
 from lab.servers import SERVERS
-from tests.lab.test_supervisor import asked, lab
+from tests.lab.rig import asked, lab
 from tooling.processes.lb import lb_command
 
 

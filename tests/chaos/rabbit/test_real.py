@@ -8,7 +8,7 @@ from click.testing import CliRunner
 
 from cli.main import main
 from lab.servers import SERVERS
-from tests.lab.test_supervisor import lab
+from tests.lab.rig import lab
 
 
 def typed(line):

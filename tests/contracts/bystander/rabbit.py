@@ -18,8 +18,8 @@ from tests.contracts.bystander.cases import ODD, Loop, OddValues, strict_json
 from tests.contracts.cases import Exempt
 from tests.contracts.servers.rabbit.subjects import TO_DEAD, Rabbit, declare
 from tests.contracts.subject import Refused, recorded
-from tests.minirabbit.management.test_site import site
-from tests.minirabbit.queues.test_held_letters import SAFE
+from tests.minirabbit.management.rig import site
+from tests.minirabbit.queues.rig import SAFE
 from tests.waiting import eventually
 
 

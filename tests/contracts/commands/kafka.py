@@ -155,7 +155,7 @@ def a_record_without_followers_is_unknown_and_is_read_later(lab):
     producer = producer_without_followers(lab, "unanswered")
     producer.until_it_explains_its_wait()
     producer.interrupt()
-    assert (producer.code, producer.says_unknown, "not written" in producer.stderr) == (130, True, False), producer
+    assert (producer.exit_code, producer.says_unknown, "not written" in producer.stderr) == (130, True, False), producer
     truth = Truth(lab)
     until(lambda: truth.values("unanswered") == ["before", "after"])
 
@@ -164,7 +164,7 @@ def a_record_without_followers_is_unknown_and_is_read_later(lab):
 def a_timeout_is_reported_as_unknown_before_the_input_ends(lab):
     producer = producer_without_followers(lab, "timed-out", "--request-timeout-ms 5000 --delivery-timeout-ms 10000")
     producer.until(lambda: producer.says_unknown)
-    assert (producer.end().code, "not written" in producer.stderr) == (1, False), producer
+    assert (producer.end().exit_code, "not written" in producer.stderr) == (1, False), producer
     assert producer.stderr.count("may still take effect") == 1, producer
     truth = Truth(lab)
     until(lambda: truth.values("timed-out") == ["before", "after"])
@@ -175,7 +175,7 @@ def ctrl_c_after_the_end_of_the_input_still_names_the_pending_record(lab):
     producer = producer_without_followers(lab, "flushed")
     producer.process.stdin.close()
     producer.until_it_explains_its_wait()
-    assert (producer.interrupt().code, producer.says_unknown) == (130, True), producer
+    assert (producer.interrupt().exit_code, producer.says_unknown) == (130, True), producer
 
 
 @ROWS.add("produce", Condition.KILLED_BEFORE)
@@ -183,7 +183,7 @@ def a_record_that_was_never_sent_is_not_written(lab):
     Truth(lab).create("unsent", [[2]])
     lab("kill kafka-2")
     producer = lab.run("kafka produce unsent lost --delivery-timeout-ms 1000")
-    assert (producer.code, producer.says_unknown, "not written" in producer.stderr) == (1, False, True), producer
+    assert (producer.exit_code, producer.says_unknown, "not written" in producer.stderr) == (1, False, True), producer
     assert Truth(lab).values("unsent") == []
 
 
@@ -206,8 +206,8 @@ def pass_a_failover(lab, verb):
     consumer.until(lambda: consumer.stdout)
     lab(f"{verb} kafka-2")
     producer.type("after\n")
-    assert (producer.end().code, producer.says_unknown) == (0, False), producer
-    assert (consumer.end().code, consumer.stdout) == (0, "before\nafter\n"), consumer
+    assert (producer.end().exit_code, producer.says_unknown) == (0, False), producer
+    assert (consumer.end().exit_code, consumer.stdout) == (0, "before\nafter\n"), consumer
     assert Truth(lab).values(topic) == ["before", "after"]
 
 
@@ -226,14 +226,14 @@ def a_partition_without_a_leader_hides_no_other(lab):
     for consumer in consumers:
         consumer.until(lambda consumer=consumer: consumer.stdout == "alive\n" and "halved-1" in consumer.stderr)
     described = lab.run("kafka groups describe lagging --json")
-    assert (described.code, "Missing: " in described.stderr) == (0, True), described
+    assert (described.exit_code, "Missing: " in described.stderr) == (0, True), described
     assert [row["lag"] for row in json.loads(described.stdout)] == [1, None]
     status = lab.run("kafka status halved")
-    assert (status.code, "alive" in status.stdout, "halved-1" in status.stderr) == (0, True, True), status
+    assert (status.exit_code, "alive" in status.stdout, "halved-1" in status.stderr) == (0, True, True), status
 
     lab("start kafka-2")
     for consumer in consumers:
-        assert (consumer.end().code, consumer.stdout) == (0, "alive\nreturns\n"), consumer
+        assert (consumer.end().exit_code, consumer.stdout) == (0, "alive\nreturns\n"), consumer
 
 
 @ROWS.add("consume", Condition.KILLED_BEFORE)
@@ -242,7 +242,7 @@ def an_outage_is_no_empty_topic(lab):
     lab("kill kafka-2")
     for words in ("--partition 0 --offset 0", "--from-beginning"):
         consumer = lab.run(f"kafka consume away {words} --timeout 3")
-        assert (consumer.code, consumer.stdout, "Missing: " in consumer.stderr) == (0, "", True), consumer
+        assert (consumer.exit_code, consumer.stdout, "Missing: " in consumer.stderr) == (0, "", True), consumer
     assert Truth(lab).values("away") == ["stored"]
 
 
@@ -256,7 +256,7 @@ def a_running_consumer_names_a_paused_leader_and_outlasts_it(lab):
     consumer.until(lambda: "frozen-0" in consumer.stderr)
     lab("resume kafka-2")
     truth.write("frozen", (0, "after"))
-    assert (consumer.end().code, consumer.stdout) == (0, "before\nafter\n"), consumer
+    assert (consumer.end().exit_code, consumer.stdout) == (0, "before\nafter\n"), consumer
 
 
 @ROWS.add("consume", Condition.FULL_OUTPUT, in_ci=True)
@@ -264,7 +264,7 @@ def records_that_a_full_output_refuses_are_not_committed(lab):
     truth = Truth(lab)
     truth.create("full", [[1, 2, 3]], (0, "one"), (0, "two"))
     consumer = lab.into_full_output("kafka consume full --group full --from-beginning --count 2")
-    assert (consumer.code, "output" in consumer.stderr) == (1, True), consumer
+    assert (consumer.exit_code, "output" in consumer.stderr) == (1, True), consumer
     assert truth.committed("full", "full") in (0, None)
 
 
@@ -273,7 +273,7 @@ def records_that_a_closed_output_refuses_are_not_committed(lab):
     truth = Truth(lab)
     truth.create("closed", [[1, 2, 3]], (0, "one"), (0, "two"))
     consumer = lab.into_closed_output("kafka consume closed --group closed --from-beginning")
-    assert (consumer.code, "Error" in consumer.stderr) == (1, False), consumer
+    assert (consumer.exit_code, "Error" in consumer.stderr) == (1, False), consumer
     assert truth.committed("closed", "closed") in (0, None)
 
 
@@ -285,7 +285,7 @@ def ctrl_c_ends_a_consumer_whose_reader_takes_nothing(lab):
     with open(reading, "rb") as reader, open(writing, "wb") as writer:
         consumer = lab.start("kafka consume unread --group unread --from-beginning", writer)
         consumer.until(lambda: select.select([reader], [], [], 0)[0])
-        assert consumer.interrupt().code == 130, consumer
+        assert consumer.interrupt().exit_code == 130, consumer
     assert truth.committed("unread", "unread") in (0, None)
 
 
@@ -301,7 +301,7 @@ def ctrl_c_without_a_majority_ends_a_member_and_reports_its_commit(lab):
     kill_all_but(lab, survivor)
     truth.write("stranded", (0, "second"))
     consumer.until(lambda: "second" in consumer.stdout)
-    assert (consumer.interrupt().code, consumer.says_unknown) == (130, True), consumer
+    assert (consumer.interrupt().exit_code, consumer.says_unknown) == (130, True), consumer
 
 
 @ROWS.add("consume", Condition.KILLED_BEFORE)
@@ -314,7 +314,7 @@ def the_successor_of_a_dead_member_says_why_it_waits(lab):
     truth.write("inherited", (0, "second"))
     successor = lab.start("kafka consume inherited --group heirs --from-beginning --count 1")
     successor.until(lambda: "session" in successor.stderr)
-    assert successor.end().code == 0, successor
+    assert successor.end().exit_code == 0, successor
     assert any(each["kind"] == "session expired" and "heirs" in each["text"] for each in lab.events("kafka"))
 
 
@@ -347,7 +347,7 @@ def list_without_a_coordinator(lab, verb):
     }
     commands = {line: lab.start(f"kafka {line}") for line in expected}
     for line, command in commands.items():
-        assert (command.end().code, expected[line] in command.stdout) == (0, True), command
+        assert (command.end().exit_code, expected[line] in command.stdout) == (0, True), command
     assert f"broker {victim}" in commands["configs describe --entity-type brokers"].stderr
 
 
@@ -360,7 +360,9 @@ def a_list_without_a_majority_says_what_it_lacks(lab):
     kill_all_but(lab, survivor)
     for line, code in (("groups list", 1), ("status --limit 99", 0)):
         command = lab.run(f"kafka {line}")
-        assert (command.code, "partial" in command.stdout, "Missing: " in command.stderr) == (code, True, True), command
+        assert (command.exit_code, "partial" in command.stdout, "Missing: " in command.stderr) == (code, True, True), (
+            command
+        )
 
 
 @ROWS.add("topics configs groups elect features rebalance", Condition.CTRL_C, in_ci=True)
@@ -403,7 +405,7 @@ def change_without_a_majority(lab, name, code, end):
     for command in commands.values():
         command.until_it_explains_its_wait()
     for command in commands.values():
-        assert end(command).code == code, command
+        assert end(command).exit_code == code, command
 
         # While the survivor is the controller, `rebalance` can make its plan, which it prints before it sends a change.
         is_only_the_plan = command.stdout.endswith("Partitions to move: 1.  Replicas to copy: 0.\n")
@@ -425,7 +427,7 @@ def a_rebalance_does_not_count_a_dead_broker_as_complete(lab):
     lab("kill kafka-2")
     command.until(lambda: "- MB to copy" in command.stderr)
     command.until_it_explains_its_wait()
-    assert (command.interrupt().code, "go on" in command.stderr) == (130, True), command
+    assert (command.interrupt().exit_code, "go on" in command.stderr) == (130, True), command
     lab.recover()
     assert len(truth.partitions("moved")[0].replicas) == 3
     lab("kafka rebalance --cancel")
@@ -439,6 +441,6 @@ def a_failed_output_is_not_blamed_on_the_segment(lab):
     Truth(lab).create("dumped", [[1]], (0, "one"))
     segment = segment_of(lab, "dumped")
     closed = lab.into_closed_output(f"kafka dump-log {segment}")
-    assert (closed.code, closed.stderr) == (1, ""), closed
+    assert (closed.exit_code, closed.stderr) == (1, ""), closed
     full = lab.into_full_output(f"kafka dump-log {segment}")
-    assert (full.code, "output" in full.stderr, segment.name in full.stderr) == (1, True, False), full
+    assert (full.exit_code, "output" in full.stderr, segment.name in full.stderr) == (1, True, False), full

@@ -73,13 +73,13 @@ def stored_put(lab):
 def a_stored_put_whose_node_is_killed_is_unknown(lab):
     put, coordinator = stored_put(lab)
     lab.do("kill", coordinator)
-    assert (put.end().code, put.says_unknown) == (1, True), put
+    assert (put.end().exit_code, put.says_unknown) == (1, True), put
 
 
 @ROWS.add("put", Condition.PAUSED)
 def a_stored_put_that_misses_its_quorum_is_unknown(lab):
     put, _ = stored_put(lab)
-    assert (put.end().code, put.says_unknown) == (1, True), put
+    assert (put.end().exit_code, put.says_unknown) == (1, True), put
 
 
 @ROWS.add("put del props", Condition.KILLED_BEFORE, in_ci=True)
@@ -88,7 +88,7 @@ def a_change_that_reaches_no_node_is_not_unknown(lab):
     lab.do("kill", "kv-4")
     for line in ("put b k other", "del b k", "props b r=1"):
         change = lab.run(f"kv {line} --node {lab.port('kv-4')}")
-        assert (change.code, change.says_unknown) == (1, False), change
+        assert (change.exit_code, change.says_unknown) == (1, False), change
     assert ask(lab, "kv-1", "/buckets/b/keys/k").text == "v"
 
 
@@ -106,7 +106,7 @@ def a_refusal_stays_a_refusal(lab):
     # The delete fails in the read that comes before it.
     for line in (f"put b {key} other --pw 3", f"del b {key} --r 3", f"remove {third}"):
         change = lab.run(f"kv {line} --node {coordinator}")
-        assert (change.code, change.says_unknown) == (1, False), change
+        assert (change.exit_code, change.says_unknown) == (1, False), change
     assert own_copy(lab, coordinator, key) == "kept"
 
 
@@ -118,7 +118,7 @@ def changes_for_a_paused_node_explain_their_wait_and_are_unknown_after_ctrl_c(la
     lines = (f"put b {key} late", "del b k", f"props {key} allow_mult=true")
     for change in [lab.start(f"kv {line} --node {lab.port('kv-1')}") for line in lines]:
         change.until_it_explains_its_wait()
-        assert (change.interrupt().code, change.says_unknown) == (1, True), change
+        assert (change.interrupt().exit_code, change.says_unknown) == (1, True), change
     lab.do("kill", "kv-1")  # so that the delete cannot surprise a later row
 
 
@@ -128,7 +128,7 @@ def a_put_that_times_out_is_unknown_and_takes_effect_later(lab):
     key, _ = new_key(lab)
     lab.do("pause", "kv-1")
     put = lab.run(f"kv put b {key} late --node {lab.port('kv-1')}")
-    assert (put.code, put.says_unknown) == (1, True), put
+    assert (put.exit_code, put.says_unknown) == (1, True), put
     lab.do("resume", "kv-1")
     until(lambda: ask(lab, "kv-2", f"/buckets/b/keys/{key}").text == "late")
 
@@ -139,7 +139,7 @@ def one_ctrl_c_ends_a_change_that_has_no_deadline(lab):
     lab.do("pause", "kv-1")
     for change in [lab.start(f"kv {line} --node {lab.port('kv-1')}") for line in ("repair", "remove kv-9")]:
         change.until_it_explains_its_wait()
-        assert (change.interrupt().code, change.says_unknown) == (1, True), change
+        assert (change.interrupt().exit_code, change.says_unknown) == (1, True), change
 
 
 @ROWS.add("del props repair remove leave", Condition.KILLED_DURING)
@@ -152,7 +152,7 @@ def changes_whose_node_is_killed_are_unknown(lab):
         change.until_it_explains_its_wait()
     lab.do("kill", "kv-4")
     for change in changes:
-        assert (change.end().code, change.says_unknown, change.stdout) == (1, True, ""), change
+        assert (change.end().exit_code, change.says_unknown, change.stdout) == (1, True, ""), change
 
 
 @ROWS.add("repair", Condition.KILLED_BEFORE)
@@ -161,7 +161,7 @@ def a_node_that_has_compared_with_nobody_reports_no_count(lab):
     lab.do("kill", "kv-2 kv-3 kv-4")
     until(lambda: stats(lab, "kv-1")["up"] == ["kv-1"])
     repair = lab.run("kv repair --node kv-1")
-    assert (repair.code, "differed" in repair.stdout) == (1, False), repair
+    assert (repair.exit_code, "differed" in repair.stdout) == (1, False), repair
 
 
 # Leaving
@@ -191,7 +191,7 @@ def a_leave_whose_node_is_killed_fails(lab):
     members = stats(lab, "kv-1")["ring_members"]
     lab.do("start", "kv-4")
     unblock_leave(lab)
-    assert (leave.code, leave.says_unknown, members) == (1, True, NODES), leave
+    assert (leave.exit_code, leave.says_unknown, members) == (1, True, NODES), leave
 
 
 @ROWS.add("leave", Condition.KILLED_DURING)
@@ -201,14 +201,14 @@ def a_leave_whose_node_shuts_down_gracefully_fails_too(lab):
     leave.end()
     lab.do("start", "kv-4")
     unblock_leave(lab)
-    assert (leave.code, leave.says_unknown) == (1, True), leave
+    assert (leave.exit_code, leave.says_unknown) == (1, True), leave
 
 
 @ROWS.add("leave", Condition.KILLED_BEFORE, in_ci=True)
 def a_leave_succeeds_when_the_dead_member_returns(lab):
     leave = blocked_leave(lab)
     unblock_leave(lab)
-    assert (leave.end().code, leave.stdout.splitlines()[-1]) == (0, "kv-4 has left"), leave
+    assert (leave.end().exit_code, leave.stdout.splitlines()[-1]) == (0, "kv-4 has left"), leave
 
 
 @ROWS.add("leave", Condition.PAUSED)
@@ -218,14 +218,14 @@ def a_leave_whose_node_is_paused_explains_its_wait_and_fails(lab):
     leave.end()
     lab.do("resume", "kv-4")
     unblock_leave(lab)
-    assert (leave.code, leave.says_unknown, "Waiting: " in leave.stderr) == (1, True, True), leave
+    assert (leave.exit_code, leave.says_unknown, "Waiting: " in leave.stderr) == (1, True, True), leave
 
 
 @ROWS.add("leave", Condition.CTRL_C)
 def a_leave_goes_on_after_ctrl_c_and_says_so(lab):
     leave = blocked_leave(lab).interrupt()
     unblock_leave(lab)
-    assert (leave.code, "goes on" in leave.stderr, "Aborted" in leave.stderr) == (1, True, False), leave
+    assert (leave.exit_code, "goes on" in leave.stderr, "Aborted" in leave.stderr) == (1, True, False), leave
 
 
 # Views
@@ -241,7 +241,7 @@ def live_views_show_the_death_of_the_first_node(lab):
     lab.do("kill", "kv-1")
     members.until(lambda: '"dead"' in members.stdout)
     status.until(lambda: re.search(r"kv-1 +no answer", status.stdout))
-    assert (members.interrupt().code, status.interrupt().code) == (0, 0)
+    assert (members.interrupt().exit_code, status.interrupt().exit_code) == (0, 0)
     assert all(json.loads(line)["members"] for line in members.stdout.splitlines())
 
 
@@ -275,9 +275,9 @@ def reads_of_a_paused_node_explain_their_wait_and_end_when_it_resumes(lab):
     for read in (*reads, *interrupted):
         read.until_it_explains_its_wait()
     for read in interrupted:
-        assert (read.interrupt().code, read.says_unknown) == (1, False), read
+        assert (read.interrupt().exit_code, read.says_unknown) == (1, False), read
     lab.do("resume", "kv-1")
-    assert [read.end().code for read in reads] == [0, 0, 0], reads
+    assert [read.end().exit_code for read in reads] == [0, 0, 0], reads
 
 
 @ROWS.add("get keys props ring members status inspect stats", Condition.FULL_OUTPUT)
@@ -285,7 +285,7 @@ def a_full_output_is_one_error(lab):
     settle(lab)
     for line in (*READS, "members --watch"):
         read = lab.into_full_output(f"kv {line}")
-        assert (read.code, read.stderr.count("Error: ")) == (1, 1), read
+        assert (read.exit_code, read.stderr.count("Error: ")) == (1, 1), read
 
 
 @ROWS.add("get status", Condition.CLOSED_OUTPUT)
@@ -293,4 +293,4 @@ def a_closed_output_ends_a_command_quietly(lab):
     settle(lab)
     for line in ("get b k", "status --watch"):
         read = lab.into_closed_output(f"kv {line}")
-        assert (read.code, read.stderr) == (1, ""), read
+        assert (read.exit_code, read.stderr) == (1, ""), read

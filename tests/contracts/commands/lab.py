@@ -1,6 +1,5 @@
 """A real lab, and commands that are typed beside it as processes, so that they have pipes, signals and exit codes."""
 
-import json
 import os
 import shlex
 import signal
@@ -10,6 +9,7 @@ from contextlib import contextmanager, suppress
 
 from cli.reporting import MAY_TAKE_EFFECT
 from lab import control
+from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 
@@ -40,9 +40,7 @@ class Command:
         )
 
     def __repr__(self):
-        return (
-            f"<mini {self.line}: exit code {self.code}, stdout {self.stdout[-600:]!r}, stderr {self.stderr[-900:]!r}>"
-        )
+        return f"<mini {self.line}: exit code {self.exit_code}, stdout {self.stdout[-600:]!r}, stderr {self.stderr[-900:]!r}>"
 
     def _text(self, file):
         if file.closed:
@@ -58,7 +56,7 @@ class Command:
         return self._text(self._files[1])
 
     @property
-    def code(self):
+    def exit_code(self):
         """The exit code, or None while the command runs."""
         return self.process.poll()
 
@@ -72,7 +70,7 @@ class Command:
 
     def until(self, condition):
         """Wait until `condition()` is true.  Fail if the command ends before."""
-        until(lambda: condition() or self.code is not None, DEADLINE_S)
+        until(lambda: condition() or self.exit_code is not None, DEADLINE_S)
         assert condition(), self
 
     def until_it_explains_its_wait(self):
@@ -88,7 +86,7 @@ class Command:
         """Wait for the exit, while the input stays open."""
         with suppress(subprocess.TimeoutExpired):
             self.process.wait(deadline_s)
-        assert self.code is not None, self
+        assert self.exit_code is not None, self
         assert "Traceback" not in self.stderr and "Exception ignored" not in self.stderr, self
         return self
 
@@ -106,9 +104,11 @@ class Command:
                 file.close()
 
 
-class Lab:
+class LabTerminal(Terminal):
+    """A terminal beside a lab.  Its commands can also be watched and interrupted while they run."""
+
     def __init__(self, folder):
-        self.folder = folder
+        super().__init__(folder=folder)
         self._commands = []
 
     def start(self, line, output=None):
@@ -122,12 +122,6 @@ class Lab:
         if given:
             command.type(given)
         return command.end()
-
-    def __call__(self, line, given=""):
-        """Return the output of a command that must succeed."""
-        command = self.run(line, given)
-        assert command.code == 0, command
-        return command.stdout
 
     def into_full_output(self, line):
         """Return a command that has written to a full disk, after its end."""
@@ -154,9 +148,6 @@ class Lab:
         answer = control.ask(self.folder / "data", action, names, **details)
         assert answer["ok"], answer["text"]
 
-    def events(self, names=""):
-        return [json.loads(line) for line in self(f"events --json {names}").splitlines()]
-
     def recover(self):
         """End the commands of a row, and its faults."""
         self.close_commands()
@@ -167,7 +158,7 @@ class Lab:
             if names := [name for name, row in nodes.items() if row["state"] == state]:
                 self(f"{verb} {' '.join(names)}")
         if any(row["state"] != "running" for row in nodes.values()):
-            self("wait")
+            self.wait()
 
     def close_commands(self):
         while self._commands:
@@ -177,7 +168,7 @@ class Lab:
 @contextmanager
 def running_lab(folder, servers, project=""):
     """Run `mini up SERVERS` in `folder` on free ports, and yield it."""
-    lab = Lab(folder)
+    lab = LabTerminal(folder)
     if project:
         (folder / "mini.toml").write_text(project)
     ports = " ".join(f"--port {name}=0" for name in (*servers, "page"))

@@ -40,7 +40,7 @@ def a_reload_of_a_paused_balancer_is_unknown_and_takes_effect_later(lab):
     lab.do("pause", "lb")
     reload = lab.start(f"lb reload {admin(lab)}")
     reload.until_it_explains_its_wait()
-    assert (reload.interrupt().code, reload.says_unknown) == (1, True), reload
+    assert (reload.interrupt().exit_code, reload.says_unknown) == (1, True), reload
     lab.do("resume", "lb")
     until(lambda: status(lab)["reloads"].get("done", 0) > reloads)
 
@@ -57,7 +57,7 @@ def only_a_change_that_was_sent_is_unknown(lab):
         command.until_it_explains_its_wait()
     lab.do("kill", "lb")
     for line, command in commands.items():
-        assert (command.end().code, command.says_unknown) == (1, is_sent[line]), command
+        assert (command.end().exit_code, command.says_unknown) == (1, is_sent[line]), command
         assert "--admin" not in command.stderr
 
 
@@ -66,7 +66,7 @@ def a_change_that_reaches_no_balancer_is_not_unknown(lab):
     lab.do("kill", "lb")
     for line in ("reload", "purge /"):
         change = lab.run(f"lb {line} {admin(lab)}")
-        assert (change.code, change.says_unknown) == (1, False), change
+        assert (change.exit_code, change.says_unknown) == (1, False), change
 
 
 @ROWS.add("reload status", Condition.KILLED_BEFORE, in_ci=True)
@@ -78,9 +78,9 @@ def status_tells_of_a_refused_file_beside_a_dead_backend(lab):
     file.write_text(f"{valid}\nbad line\n")
     reload = lab.run("lb reload")
     file.write_text(valid)
-    assert (reload.code, reload.says_unknown) == (1, False), reload
+    assert (reload.exit_code, reload.says_unknown) == (1, False), reload
     shown = lab.run("lb status")
-    assert (shown.code, "down" in shown.stdout) == (0, True), shown
+    assert (shown.exit_code, "down" in shown.stdout) == (0, True), shown
     assert status(lab)["reload_error"] in shown.stderr
     lab("lb reload")
 
@@ -110,7 +110,7 @@ def waiting_drain(lab):
 @ROWS.add("drain", Condition.CTRL_C)
 def a_drain_stays_after_ctrl_c_and_says_so(lab):
     with waiting_drain(lab) as drain:
-        assert (drain.interrupt().code, "stays in effect" in drain.stderr) == (1, True), drain
+        assert (drain.interrupt().exit_code, "stays in effect" in drain.stderr) == (1, True), drain
         assert backend(lab, "demo-1")["mode"] == "draining"
 
 
@@ -118,7 +118,7 @@ def a_drain_stays_after_ctrl_c_and_says_so(lab):
 def a_drain_whose_balancer_is_killed_fails_and_says_what_was_done(lab):
     with waiting_drain(lab) as drain:
         lab.do("kill", "lb")
-        assert (drain.end().code, "has carried out" in drain.stderr, drain.stdout) == (1, True, ""), drain
+        assert (drain.end().exit_code, "has carried out" in drain.stderr, drain.stdout) == (1, True, ""), drain
 
 
 @contextmanager
@@ -142,7 +142,7 @@ def register_reports_the_death_of_its_registry_and_outlasts_it(lab):
         lab.do("start", "redis")
         register.until(lambda: register.stderr.splitlines()[-1].count("is listed"))
         assert entries()
-        assert register.interrupt().code == 0
+        assert register.interrupt().exit_code == 0
 
 
 @ROWS.add("register", Condition.PAUSED)
@@ -150,7 +150,7 @@ def register_says_after_ctrl_c_that_a_paused_registry_keeps_its_entry(lab):
     with registered(lab, "paused") as (register, entries):
         lab.do("pause", "redis")
         register.until(lambda: "cannot be used" in register.stderr)
-        assert (register.interrupt().code, "stays listed" in register.stderr) == (0, True), register
+        assert (register.interrupt().exit_code, "stays listed" in register.stderr) == (0, True), register
         lab.do("resume", "redis")
         assert entries()
 
@@ -158,11 +158,11 @@ def register_says_after_ctrl_c_that_a_paused_registry_keeps_its_entry(lab):
 @ROWS.add("status", Condition.FULL_OUTPUT)
 def a_full_output_is_one_error(lab):
     shown = lab.into_full_output("lb status")
-    assert (shown.code, shown.stderr.count("Error: ")) == (1, 1), shown
+    assert (shown.exit_code, shown.stderr.count("Error: ")) == (1, 1), shown
 
 
 @ROWS.add("disable enable", Condition.CLOSED_OUTPUT)
 def a_closed_output_does_not_stop_a_change(lab):
     for word, mode in (("disable", "disabled"), ("enable", "enabled")):
         change = lab.into_closed_output(f"lb {word} {lab.port('demo-3')}")
-        assert (change.code, change.stderr, backend(lab, "demo-3")["mode"]) == (1, "", mode), change
+        assert (change.exit_code, change.stderr, backend(lab, "demo-3")["mode"]) == (1, "", mode), change

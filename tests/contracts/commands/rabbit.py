@@ -161,7 +161,7 @@ def consume_does_not_take_a_queue_on_a_dead_node_for_deleted(lab):
     consume = lab.start("rabbit consume returning --requeue --address rabbit-1")
     consume.until(lambda: consume.stdout == "one\n")
     lab("kill rabbit-2")
-    assert consume.wait().code == 1
+    assert consume.wait().exit_code == 1
     assert "node is down" in consume.stderr and "was deleted" not in consume.stderr
     lab.recover()
     until_ready(lab, "returning", 1)
@@ -173,11 +173,11 @@ def a_queue_on_a_dead_node_refuses_and_keeps_its_messages(lab):
     lab("kill rabbit-2")
     for word in ("get", "consume", "reject", "purge", "delete-queue"):
         command = lab.run(f"rabbit {word} away --address rabbit-1")
-        assert (command.code, command.stdout, command.says_unknown) == (1, "", False), command
+        assert (command.exit_code, command.stdout, command.says_unknown) == (1, "", False), command
         assert "is down" in command.stderr
 
     publish = lab.run("rabbit publish --key away two --address rabbit-1")  # a nack does not say when the node died
-    assert (publish.code, publish.says_unknown, "--declare" in publish.stderr) == (1, True, False), publish
+    assert (publish.exit_code, publish.says_unknown, "--declare" in publish.stderr) == (1, True, False), publish
     lab.recover()
     assert take_all(lab, "away") == ["one"]
 
@@ -190,13 +190,13 @@ def a_list_shows_the_rest_and_names_what_it_lacks(lab):
     for line in ("status --limit 999", "queues"):
         command = lab.run(f"rabbit {line} --address rabbit-1")
         rows = {words[1]: words for words in map(str.split, command.stdout.splitlines()) if words[:1] == ["/"]}
-        assert (command.code, "1" in rows["listed-here"], "0" in rows["listed-away"]) == (0, True, False), command
+        assert (command.exit_code, "1" in rows["listed-here"], "0" in rows["listed-away"]) == (0, True, False), command
         assert "Missing: " in command.stderr and "rabbit-2" in command.stderr
     assert "rabbit-2" in json.loads(lab("rabbit status --json --address rabbit-1"))["missing_nodes"]
 
     for word in ("exchanges", "bindings", "export"):  # each node has all definitions
         command = lab.run(f"rabbit {word} --address rabbit-1")
-        assert (command.code, "Missing: " in command.stderr) == (0, False), command
+        assert (command.exit_code, "Missing: " in command.stderr) == (0, False), command
     assert "listed-away" in command.stdout
     lab.recover()
     until_ready(lab, "listed-away", 1)
@@ -213,7 +213,7 @@ def a_change_that_reached_no_node_is_not_unknown(lab):
     lines = [f"{word} untouched --address {amqp}" for word in (*words, "bind --exchange amq.direct", "publish x --key")]
     for line in (*lines, f"import nothing.json --address {management}"):
         command = lab.run(f"rabbit {line}")
-        assert (command.code, command.says_unknown) == (1, False), command
+        assert (command.exit_code, command.says_unknown) == (1, False), command
     assert take_all(lab, "untouched") == ["one"]
 
 
@@ -222,7 +222,7 @@ def a_change_without_an_answer_is_unknown(lab):
     with unanswered_changes(lab, "killed") as commands:
         lab("kill rabbit-3")
         for command in commands:
-            assert (command.wait().code, command.says_unknown) == (1, True), command
+            assert (command.wait().exit_code, command.says_unknown) == (1, True), command
 
 
 @ROWS.add("publish", Condition.KILLED_DURING, in_ci=True)
@@ -234,7 +234,7 @@ def publish_reports_a_dead_node_while_its_input_is_open(lab):
     publish.type("two\n")  # this is sent only after the first confirm
     until_ready(lab, "typed", 2)
     lab("kill rabbit-3")
-    assert publish.wait().code == 1
+    assert publish.wait().exit_code == 1
     assert "2 confirmed" in publish.stderr or ("1 confirmed" in publish.stderr and publish.says_unknown), publish
     assert take_all(lab, "typed") == ["one", "two"]
 
@@ -254,7 +254,7 @@ def publish_counts_a_flood_in_a_few_lines(lab):
     threading.Thread(target=flood, daemon=True).start()
     until(lambda: ready(lab, "flooded") > 1)
     lab("kill rabbit-3")
-    assert (publish.wait().code, publish.says_unknown) == (1, True), publish
+    assert (publish.wait().exit_code, publish.says_unknown) == (1, True), publish
     *_, counts, _ = lines = publish.stderr.splitlines()
     assert len(lines) < 10
     confirmed, _, unknown = (int(word.replace(",", "")) for word in counts.split()[1::2])
@@ -274,7 +274,10 @@ def a_short_failover_passes_without_an_error(lab):
     consume.until(lambda: consume.stdout)
     lab(f"kill {leader}")
     publish.type("after\n")
-    assert (publish.end().code, consume.wait().code, consume.stdout) == (0, 0, "before\nafter\n"), (publish, consume)
+    assert (publish.end().exit_code, consume.wait().exit_code, consume.stdout) == (0, 0, "before\nafter\n"), (
+        publish,
+        consume,
+    )
     lab.recover()
     assert take_all(lab, "failover") == []
 
@@ -296,8 +299,8 @@ def a_stream_explains_its_wait_once_and_goes_on(lab):
     lab("resume rabbit-3")
 
     # If the pause has outlasted the node's lease, the node closes its clients.
-    assert publish.end().code == 0 or publish.says_unknown, publish
-    assert (consume.wait().code == 0) == (consume.stdout == "before\nduring\n"), consume
+    assert publish.end().exit_code == 0 or publish.says_unknown, publish
+    assert (consume.wait().exit_code == 0) == (consume.stdout == "before\nduring\n"), consume
 
 
 @ROWS.add("status queues exchanges bindings export import get purge declare-queue", Condition.PAUSED)
@@ -312,7 +315,7 @@ def no_wait_for_a_paused_node_is_silent(lab):
     for line in (*lines, f"import nothing.json --address {management}"):
         command = lab.start(f"rabbit {line}")
         command.until_it_explains_its_wait()
-        assert command.interrupt().code in (1, 130)
+        assert command.interrupt().exit_code in (1, 130)
         assert (command.stdout, command.says_unknown) == ("", line.startswith("import")), command
     lab.recover()
     assert take_all(lab, "frozen") == ["one"]
@@ -324,7 +327,7 @@ def a_timeout_does_not_take_a_silent_node_for_an_empty_queue(lab):
     assert "Missing: " not in lab.run("rabbit consume quiet --timeout 0").stderr
     with closing(Gate(lab.port("rabbit-1"), m.QueueDeclare.ID)) as gate:  # the node is silent from the timeout on
         consume = lab.run(f"rabbit consume quiet --timeout 0 --address {gate.port}")
-    assert (consume.code, "Missing: " in consume.stderr) == (0, True), consume
+    assert (consume.exit_code, "Missing: " in consume.stderr) == (0, True), consume
 
 
 # The output takes nothing
@@ -335,7 +338,7 @@ def keeps_what_it_cannot_print(lab, queue, run):
     fill(lab, queue, "one")
     for word in ("consume", "get --ack", "reject"):
         command = run(f"rabbit {word} {queue}")
-        assert (command.code, command.says_unknown, "cannot reach" in command.stderr) == (1, False, False), command
+        assert (command.exit_code, command.says_unknown, "cannot reach" in command.stderr) == (1, False, False), command
         until_ready(lab, queue, 1)
         yield command
 
@@ -345,9 +348,9 @@ def a_full_output_is_named_and_loses_no_message(lab):
     for command in keeps_what_it_cannot_print(lab, "full", lab.into_full_output):
         assert "output" in command.stderr
     export = lab.into_full_output("rabbit export")
-    assert (export.code, "output" in export.stderr) == (1, True), export
+    assert (export.exit_code, "output" in export.stderr) == (1, True), export
     purge = lab.into_full_output("rabbit purge full")
-    assert (purge.code, "1 message removed" in purge.stderr, ready(lab, "full")) == (1, True, 0), purge
+    assert (purge.exit_code, "1 message removed" in purge.stderr, ready(lab, "full")) == (1, True, 0), purge
 
 
 @ROWS.add("consume get reject status queues exchanges bindings export", Condition.CLOSED_OUTPUT, in_ci=True)
@@ -356,7 +359,7 @@ def a_closed_output_is_no_error_of_the_broker_and_loses_no_message(lab):
         assert "Error" not in command.stderr
     for word in ("status", "queues", "exchanges", "bindings", "export"):
         command = lab.into_closed_output(f"rabbit {word}")
-        assert (command.code, "Error" in command.stderr) == (1, False), command
+        assert (command.exit_code, "Error" in command.stderr) == (1, False), command
 
 
 # Ctrl-C
@@ -367,7 +370,7 @@ def ctrl_c_says_that_a_change_goes_on(lab):
     with unanswered_changes(lab, "interrupted") as commands:
         for command in reversed(commands):  # the import has a timeout
             code = 1 if "import" in command.line else 130
-            assert (command.interrupt().code, command.says_unknown) == (code, True), command
+            assert (command.interrupt().exit_code, command.says_unknown) == (code, True), command
             assert "Interrupted; " in command.stderr, command
 
 
@@ -376,7 +379,7 @@ def ctrl_c_acknowledges_what_is_printed(lab):
     fill(lab, "printed", "one", "two")
     consume = lab.start("rabbit consume printed --count 5")
     consume.until(lambda: consume.stdout == "one\ntwo\n")
-    assert consume.interrupt().code == 130
+    assert consume.interrupt().exit_code == 130
     assert take_all(lab, "printed") == []
 
 
@@ -388,7 +391,7 @@ def sigterm_acknowledges_what_a_stopped_reader_has_got(lab):
         consume = lab.start("rabbit consume terminated --count 2", output)
         assert pipe.readline() + pipe.read(1) == b"small\nx"
         consume.process.terminate()
-        assert consume.wait().code == -signal.SIGTERM, consume
+        assert consume.wait().exit_code == -signal.SIGTERM, consume
     until_ready(lab, "terminated", 1)
     take_all(lab, "terminated")
 
@@ -401,7 +404,7 @@ def ctrl_c_ends_a_command_whose_reader_has_stopped(lab):
         with open(reading, "rb") as pipe, open(writing, "wb") as output:
             command = lab.start(f"rabbit {word} large", output)
             command.until(lambda pipe=pipe: select.select([pipe], [], [], 0)[0])
-            assert (command.interrupt().code, command.says_unknown) == (130, False), command
+            assert (command.interrupt().exit_code, command.says_unknown) == (130, False), command
         until_ready(lab, "large", 1)
 
 
@@ -409,5 +412,5 @@ def ctrl_c_ends_a_command_whose_reader_has_stopped(lab):
 def ctrl_c_ends_a_publish_that_waits_for_its_input(lab):
     publish = lab.start("rabbit publish --declare --key unsent")
     publish.until(lambda: "Declared" in publish.stderr)
-    assert (publish.interrupt().code, publish.says_unknown) == (130, False), publish
+    assert (publish.interrupt().exit_code, publish.says_unknown) == (130, False), publish
     assert take_all(lab, "unsent") == []

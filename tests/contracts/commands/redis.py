@@ -56,7 +56,7 @@ def a_replica_and_a_sentinel_show_that_their_master_is_dead(lab):
     assert (sentinel["keys"], sentinel["masters"][0]["status"]) == (None, "sdown")
     assert re.search(rf"mymaster +sdown +{address}", lab("redis status --address sentinel-1"))
     variables = lab.run("env")
-    assert (variables.code, "Missing: " in variables.stderr) == (0, True), variables
+    assert (variables.exit_code, "Missing: " in variables.stderr) == (0, True), variables
     lab.do("start", master)
 
 
@@ -80,7 +80,7 @@ def an_address_that_the_lab_lists_is_never_taken_for_a_host(lab):
     assert "start sentinel-3" in lab.run("redis status --address sentinel-3").stderr
     for group in ("kafka", "rabbit", "kv", "lb", "ratelimit"):
         refused = lab.run(f"{group} status --address ha-2")
-        assert (refused.code, "cannot talk to ha-2" in refused.stderr) == (1, True), refused
+        assert (refused.exit_code, "cannot talk to ha-2" in refused.stderr) == (1, True), refused
     assert status(lab, f"localhost:{lab.port('sentinel-1')}")["role"] == "sentinel"
 
 
@@ -95,28 +95,28 @@ def status_of_a_paused_sentinel(lab):
 def status_explains_its_wait_and_ends_when_the_server_resumes(lab):
     command = status_of_a_paused_sentinel(lab)
     lab.do("resume", "sentinel-3")
-    assert (command.end().code, "mymaster" in command.stdout) == (0, True), command
+    assert (command.end().exit_code, "mymaster" in command.stdout) == (0, True), command
 
 
 @ROWS.add("status", Condition.KILLED_DURING)
 def status_fails_without_figures_if_the_server_is_killed(lab):
     command = status_of_a_paused_sentinel(lab)
     lab.do("kill", "sentinel-3")
-    assert (command.end().code, command.stdout, "no answer" in command.stderr) == (1, "", True), command
+    assert (command.end().exit_code, command.stdout, "no answer" in command.stderr) == (1, "", True), command
 
 
 @ROWS.add("status", Condition.CTRL_C)
 def one_ctrl_c_ends_the_wait(lab):
-    assert status_of_a_paused_sentinel(lab).interrupt().code == 1
+    assert status_of_a_paused_sentinel(lab).interrupt().exit_code == 1
 
 
 @ROWS.add("status", Condition.FULL_OUTPUT)
 def a_full_output_is_one_error(lab):
     command = lab.into_full_output("redis status --address ha-2")
-    assert (command.code, command.stderr.count("Error: ")) == (1, 1), command
+    assert (command.exit_code, command.stderr.count("Error: ")) == (1, 1), command
 
 
 @ROWS.add("status", Condition.CLOSED_OUTPUT)
 def a_closed_output_ends_the_command_quietly(lab):
     command = lab.into_closed_output("redis status --address ha-2")
-    assert (command.code, command.stderr) == (1, ""), command
+    assert (command.exit_code, command.stderr) == (1, ""), command

@@ -8,7 +8,7 @@ from minirabbit.errors import PreconditionFailed
 from minirabbit.queues.expiration import parse_expiration
 from serving.regex import patterns
 from tests.contracts.matching.cases import Matcher, filled
-from tests.minirabbit.routing.test_topic_tree import matching, tree_of
+from tests.minirabbit.routing.rig import matching, tree_of
 
 MATCHERS = {
     "a topic binding": Matcher(lambda key: matching(tree_of("#.a.#.*.#.a.#.b"), key), filled(255, "a", ".a"), set()),

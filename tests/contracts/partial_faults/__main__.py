@@ -5,7 +5,7 @@ import time
 from dataclasses import replace
 
 from tests.contracts.partial_faults.frame import Row, Run
-from tests.contracts.test_partial_faults import ROWS
+from tests.contracts.partial_faults.rows import ROWS
 
 systems = {row.system.__name__: row.system for row in ROWS.values()}
 parser = argparse.ArgumentParser(description=__doc__)

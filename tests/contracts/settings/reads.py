@@ -16,7 +16,7 @@ from fnmatch import fnmatch
 from functools import cache
 from typing import NamedTuple
 
-from tests.project.test_layers import name_of, sources
+from tests.project.rig import name_of, sources
 
 NAME_MAX = 80
 TELLING = re.compile(r"(logger|log)\.(debug|info|warning|error|critical)$")

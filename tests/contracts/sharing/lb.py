@@ -23,10 +23,9 @@ from tests.contracts.scenarios import within
 from tests.contracts.subject import Subject
 from tests.lb.forward_proxy.outside import start_proxy
 from tests.lb.http2 import client as http2
-from tests.lb.http2 import test_grpc as grpc
+from tests.lb.http2 import rig as grpc
 from tests.lb.http2.client import ON
-from tests.lb.rig import Peer, Rig, ok, on_sockets, request
-from tests.lb.test_transport import Datagrams
+from tests.lb.rig import Datagrams, Peer, Rig, ok, on_sockets, request
 
 LARGE = bytes(1_000_000)
 FRESH = b"Cache-Control: max-age=99\r\n"

@@ -10,7 +10,7 @@ from minikafka.records.record import Record
 from minikafka.wire.errors import KafkaError
 from tests.contracts.twins.twin import STOP, Twin
 from tests.minikafka.compaction.logs import clean
-from tests.minikafka.log.fixtures import NOW, delete_old_segments, open_log
+from tests.minikafka.log.rig import NOW, delete_old_segments, open_log
 
 IDEMPOTENT, TRANSACTIONAL = (1, 2), (3, 4)
 

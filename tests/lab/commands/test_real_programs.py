@@ -16,7 +16,7 @@ import pytest
 
 from lab import control
 from tests.lab.projects import UP, has_ended, lines_of, table
-from tests.manual.test_readmes import FENCE, ROOT
+from tests.manual.rig import FENCE, ROOT
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 

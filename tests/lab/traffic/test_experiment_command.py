@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from cli.main import main
 from lab import control
-from tests.lab.traffic.test_lab import Lab
+from tests.lab.traffic.rig import RealLab
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -18,10 +18,9 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def lab(tmp_path):
-    lab = Lab(tmp_path)
+    lab = RealLab(tmp_path)
     try:
-        started = lab.mini("up", "-d", "lb", "--port=lb=0", "--port=demo=0")
-        assert started.returncode == 0, started.stdout + started.stderr
+        lab.mini("up -d lb --port=lb=0 --port=demo=0")
         yield lab
     finally:
         if control.is_held(lab.data):
@@ -37,8 +36,8 @@ def test_an_experiment_differs_as_promised_beside_the_steady_traffic_and_the_lab
     assert "lb-retries" in experiment(lab).stdout and "retries" in lab.traffic("settings").stdout
     assert "kafka is not in this lab" in experiment(lab, "kafka-acks").stderr
     assert "there is kafka-acks" in experiment(lab, "acks").stderr
-    assert "is not NAME=VALUE" in lab.traffic("start", "--set", "retries").stderr
-    assert "The setting retries is off." in lab.traffic("start", "--set", "retries=off").stdout
+    assert "is not NAME=VALUE" in lab.traffic("start --set retries").stderr
+    assert "The setting retries is off." in lab.traffic("start --set retries=off").stdout
 
     result = experiment(lab, "lb-retries")
     assert (result.exit_code, "\n  0 users see an error, and" in result.stdout) == (0, True), result.output
@@ -50,4 +49,5 @@ def test_an_experiment_differs_as_promised_beside_the_steady_traffic_and_the_lab
 
     assert control.ask(lab.data, "traffic", "round", loop="lb-retries", position="on")["ok"]
     until(lambda: lab.ask("traffic", "status")["traffic"]["round"]["phase"] != "prepare", 60)
-    assert lab.mini("down").returncode == 0 and not control.is_held(lab.data)
+    lab.mini("down")
+    assert not control.is_held(lab.data)

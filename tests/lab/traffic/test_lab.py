@@ -5,27 +5,20 @@ The lab's files are small, and it cleans them often.  Most tests run a Traffic o
 
 import asyncio
 import json
-import os
-import subprocess
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from unittest.mock import ANY
 
-import httpx
-import pika
 import pytest
 import redis
-from click.testing import CliRunner
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
 
-from cli.main import main
 from lab import control
 from lab.traffic import CLIENTS, Traffic, kafka, kv
 from lab.traffic.flow import Workload
 from lab.traffic.ledger import order, orders_in
+from tests.lab.traffic.rig import RealLab
 from tests.waiting import until
-from tooling.processes.child import our_program, python_path
 from tooling.status import kafka as kafka_status
 
 pytestmark = pytest.mark.slow
@@ -49,59 +42,12 @@ settings = { store-timeout-ms = 5000 }
 """
 
 
-class Lab:
-    """A `mini up -d` in `folder`."""
-
-    def __init__(self, folder):
-        self.folder, self.data, self.rows = folder, folder / "data", []
-
-    def mini(self, *words):
-        command = our_program("cli.main", *words)
-        environment = {"PYTHONPATH": python_path(), "PATH": os.environ["PATH"]}
-        return subprocess.run(command, cwd=self.folder, env=environment, capture_output=True, text=True, timeout=120)
-
-    def traffic(self, *words):
-        return CliRunner().invoke(main, ["traffic", *words, "--data", str(self.data)])
-
-    def ask(self, action, name=""):
-        answer = control.ask(self.data, action, name)
-        assert answer["ok"], answer["text"]
-        self.rows[:] = answer.get("servers", self.rows)
-        return answer
-
-    async def act(self, action, name=""):
-        await asyncio.to_thread(self.ask, action, name)
-
-    def nodes(self, server):
-        return [row for row in self.rows if row["server"] == server]
-
-    def http(self, server, port=""):
-        node = self.nodes(server)[0]
-        number = node["other_ports"][port] if port else node["port"]
-        return httpx.Client(base_url=f"http://127.0.0.1:{number}", auth=("guest", "guest"), timeout=20, trust_env=False)
-
-    def redis(self):
-        return redis.Redis("127.0.0.1", self.nodes("redis")[0]["port"])
-
-    def kafka(self):
-        return AdminClient({"bootstrap.servers": self.nodes("kafka")[0]["address"], "log_level": 0})
-
-    def kafka_status(self):
-        return kafka_status.read([node["address"] for node in self.nodes("kafka")], timeout_s=5)
-
-    def rabbit(self, virtual_host):
-        return pika.BlockingConnection(
-            pika.ConnectionParameters("127.0.0.1", self.nodes("rabbit")[0]["port"], virtual_host)
-        )
-
-
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
-    lab = Lab(tmp_path_factory.mktemp("traffic"))
+    lab = RealLab(tmp_path_factory.mktemp("traffic"))
     (lab.folder / "mini.toml").write_text(PROJECT)
     try:
-        started = lab.mini("up", "-d", *(f"--port={server}=0" for server in (*STORES, "ratelimit", "redis-ha")))
-        assert started.returncode == 0, started.stdout + started.stderr
+        lab.mini("up -d " + " ".join(f"--port={server}=0" for server in (*STORES, "ratelimit", "redis-ha")))
         lab.ask("ps")
         yield lab
     finally:
@@ -162,9 +108,9 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     result = lab.traffic("check")
     assert (result.exit_code, "No traffic has run yet" in result.stdout) == (3, True)
 
-    name = json.loads(lab.traffic("start", "--json").stdout)["name"]
+    name = json.loads(lab.traffic("start --json").stdout)["name"]
     later = ("lb", "demo", "rabbit-cluster")
-    assert lab.mini("up", "-d", "lb", "rabbit-cluster", *(f"--port={name}=0" for name in later)).returncode == 0
+    lab.mini("up -d lb rabbit-cluster " + " ".join(f"--port={name}=0" for name in later))
     until(lambda: figures().keys() == CLIENTS.keys() - {"redis-cluster"})  # test_redis_cluster.py has that one
     until(
         lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
@@ -177,7 +123,7 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     lab.ask("kill", "rabbit")
     result = lab.traffic("check")
     assert (result.exit_code, "cannot be read now: rabbit does not run" in result.stdout) == (3, True)
-    assert "rabbit is stopped" in lab.mini("rabbit", "queues").stderr  # the cluster beside it is another broker
+    assert "rabbit is stopped" in lab.mini.refusal("rabbit queues")  # the cluster beside it is another broker
     assert "is still in rabbit (rabbit does not run)" in lab.traffic("remove").stderr
     lab.ask("start", "rabbit")
     until(lambda: lab.traffic("remove").exit_code == 0)  # a busy machine may need a second try

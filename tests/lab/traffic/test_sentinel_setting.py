@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from lab import control
-from tests.lab.traffic.test_lab import Lab
+from tests.lab.traffic.rig import RealLab
 from tests.systems import runs
 from tests.waiting import until
 
@@ -21,10 +21,9 @@ SERVERS = ("ha-1", "ha-2", "ha-3")
 def lab_of(server, folder):
     folder.mkdir(exist_ok=True)
     (folder / "mini.toml").write_text(f"[{server}]\nport = 0\n")
-    lab = Lab(folder)
+    lab = RealLab(folder)
     try:
-        up = lab.mini("up", "-d")
-        assert up.returncode == 0, up.stdout + up.stderr
+        lab.mini("up -d")
         lab.ask("ps")
         yield lab
     finally:
@@ -50,7 +49,7 @@ def test_the_setting_reaches_no_file_and_no_later_lab_after_a_failover_and_kill_
         files = [lab.data / name / "redis.conf" for name in SERVERS]
         ask(lab, "ha-2", "CONFIG", "SET", "min-replicas-max-lag", 7)  # the user's own setting
         ask(lab, "ha-2", "CONFIG", "REWRITE")
-        assert lab.traffic("start", "--set", "min-replicas-to-write=1").exit_code == 0
+        assert lab.traffic("start --set min-replicas-to-write=1").exit_code == 0
         until(lambda: [directives(lab, name)[:2] for name in SERVERS] == [["1", "2"]] * 3)
 
         # The failover rewrites the files of both replicas: one is a master now, and the other one follows it.

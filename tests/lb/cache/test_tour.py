@@ -13,9 +13,8 @@ from click.testing import CliRunner
 
 from cli.main import main
 from tests.lb.cache.cached import get, start, totals
-from tests.lb.rig import on_sockets
-from tests.lb.test_server import admin_of
-from tests.manual.test_readmes import FENCE, ROOT
+from tests.lb.rig import admin_of, on_sockets
+from tests.manual.rig import FENCE, ROOT
 from tooling.processes.lb import distinct_ports, mini_lb_command, running
 
 

@@ -9,7 +9,7 @@ from lb.fast.usual_heads import usual_request, usual_response
 from lb.l7.forward import CONNECTION_LOGIN
 from lb.wire.heads import CLAIMS
 from lb.wire.http1 import encode_fields, parse_request, parse_response
-from tests.lb.test_wire import corrupted
+from tests.lb.rig import corrupted
 
 ORDINARY = [
     b"Accept: */*", b"Cookie: a=b; c=d", b"cookie: e", b"Set-Cookie: a: b", b"Date: today", b"date: now", b"Tea: hot",

@@ -6,19 +6,10 @@ import ssl
 import httpx
 import pytest
 
-from tests.lb.forward_proxy.outside import PUBLIC, start_proxy
-from tests.lb.rig import HOST, ok, on_sockets
-from tests.lb.test_dialling import serving
+from tests.lb.forward_proxy.outside import PUBLIC
+from tests.lb.forward_proxy.rig import start_two_sites
+from tests.lb.rig import on_sockets
 from tooling.processes.lb import program
-
-
-async def start_two_sites(rig):
-    """Start a proxy to a.test with and without TLS, and return the proxy's URL and its outside."""
-    plain, secure = await rig.origin(), await rig.origin("secure", ssl=serving(rig))
-    plain.answer = ok(b"plain", b"Cache-Control: max-age=60\r\n")
-    servers = {(PUBLIC, 80): plain.port, (PUBLIC, 443): secure.port}
-    outside = await start_proxy(rig, ["a.test"], 'cache.size = "1MB"', servers=servers)
-    return f"http://{HOST}:{rig.port}", outside
 
 
 @pytest.mark.slow

@@ -8,23 +8,12 @@ import asyncio
 import pytest
 
 from tests.lb.forward_proxy.outside import OTHER_PUBLIC, OWN_PUBLIC, PUBLIC, FakeOutside, start_proxy
-from tests.lb.forward_proxy.test_proxy import get, statuses
+from tests.lb.forward_proxy.rig import get, open_upstreams, outcomes, statuses
 from tests.lb.rig import HOST, now, ok, request, simulated
 from tests.waiting import eventually
 
 ITSELF = "the destination is the balancer itself"
 CLOSED_AT_ONCE = "cannot connect: the server has closed the connection at once"
-
-
-def outcomes(rig):
-    """Return the status and the error of each request in the access log."""
-    return [(each["status"], each["error"]) for each in rig.log()]
-
-
-async def open_upstreams(rig):
-    """Return how many connections to destinations are open, once those that are closing have gone."""
-    await asyncio.sleep(0.1)
-    return len(rig.server.shared.upstreams)
 
 
 # -- which addresses are dialled --------------------------------------------------------------------------------------

@@ -6,21 +6,11 @@ import pytest
 
 from lb.forward_proxy.connecting import DESTINATIONS_MAX, IDLE_MAX, LOOKUPS_MAX
 from tests.lb.forward_proxy.outside import OTHER_PUBLIC, PUBLIC, proxy, start_proxy
+from tests.lb.forward_proxy.rig import get, statuses
 from tests.lb.rig import HOST, now, ok, on_sockets, request, simulated
 from tests.waiting import eventually
 
 CACHE = 'cache.size = "1MB"'
-
-
-async def get(rig, authority="a.test", **named):
-    return await rig.ask(target=f"http://{authority}/", **named)
-
-
-async def statuses(rig, authority):
-    """Return the statuses for a GET and for a CONNECT to `authority`."""
-    client = await rig.connect()
-    client.write(request("CONNECT", authority))
-    return (await get(rig, authority)).status, int((await client.reader.readline()).split()[1])
 
 
 @on_sockets

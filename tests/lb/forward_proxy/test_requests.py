@@ -7,8 +7,7 @@ import pytest
 from lb.forward_proxy.requests import parse_proxy_request
 from lb.wire.heads import BadMessage
 from tests.lb.forward_proxy.outside import start_proxy
-from tests.lb.forward_proxy.test_connecting import open_upstreams, outcomes
-from tests.lb.forward_proxy.test_proxy import get
+from tests.lb.forward_proxy.rig import get, open_upstreams, outcomes
 from tests.lb.rig import ok, request, simulated
 from tests.waiting import eventually
 

@@ -7,8 +7,7 @@ import pytest
 from lb.config.configuration import ConfigError
 from lb.config.reading import read_configuration
 from lb.machine import files_in
-from tests.lb.rig import on_sockets, request
-from tests.lb.test_dialling import serving
+from tests.lb.rig import on_sockets, request, serving
 
 TCP, H2 = 'mode = "tcp"\n', 'tls.alpn = "h2"\n'
 

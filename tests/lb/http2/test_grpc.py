@@ -16,7 +16,7 @@ from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
 import lb
-from chaos.lb.grpc_peers import ANY_STREAM, GRPC, HEAD, OK, Channel, Server, echo
+from chaos.lb.grpc_peers import ANY_STREAM, GRPC, HEAD, OK, echo
 from lb.config.configuration import ConfigError
 from lb.config.health import Check
 from lb.config.reading import read_configuration
@@ -24,51 +24,15 @@ from lb.health.probes import probe
 from lb.machine import files_in
 from tests.lb.http2 import client as raw
 from tests.lb.http2.client import ON
-from tests.lb.rig import HOST, now, on_sockets, simulated
-from tests.lb.test_dialling import serving
-from tests.lb.test_wire import corrupted
+from tests.lb.http2.rig import responds, silent, start
+from tests.lb.rig import HOST, corrupted, now, on_sockets, serving, simulated
 
 UNAVAILABLE = (("grpc-status", "14"),)
-
-
-async def start(rig, *handlers, listener="", pool="", streams_max=100, **options):
-    """Return a channel to a new balancer, and a backend for each handler."""
-    servers = [Server(handler, streams_max) for handler in handlers]
-    for server in servers:
-
-        async def script(peer, server=server):
-            server.accept(peer.reader, peer.writer)
-            await server.channels[-1].reading
-
-        await rig.origin(script=script)
-    await rig.start(ON + listener, ON + pool, **options)
-    return await new_channel(rig), *servers
-
-
-async def new_channel(rig):
-    peer = await rig.connect()
-    return Channel(peer.reader, peer.writer)
-
-
-async def silent(call):
-    pass
 
 
 async def refuses(call):
     await call.result()
     call.reset(ErrorCodes.REFUSED_STREAM)
-
-
-def responds(head, body=None, trailers=None):
-    async def handler(call):
-        call.channel.codec.config.validate_outbound_headers = False
-        call.send_fields(head, last=body is None)
-        if body is not None:
-            await call.send(body, last=trailers is None)
-        if trailers is not None:
-            call.send_fields(trailers, last=True)
-
-    return handler
 
 
 # Calls

@@ -19,7 +19,7 @@ from hyperframe.frame import Frame, RstStreamFrame
 
 from lb.http2.session import Session
 from tests.effort import THOROUGH
-from tests.lb.fast.test_shortcut import DATE
+from tests.lb.fast.rig import DATE
 from tests.lb.http2.client import ON, WIDE, fields
 from tests.lb.rig import ok, simulated
 

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from tests.certificates import self_signed
-from tests.lb.test_real_peers import DATA, curl, output_of
+from tests.lb.real_peers import DATA, curl, output_of
 from tooling.processes.lb import distinct_ports, mini_lb_command, nginx_command, program, running
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,7 @@ from lb.config.explaining import explain
 from lb.config.reading import read_configuration
 from lb.discovery.entries import read_entry
 from lb.machine import files_in
-from tests.lb.rig import HOST, now, ok, request, simulated
-from tests.lb.test_choosing import backends
+from tests.lb.rig import HOST, backends, now, ok, request, simulated
 
 POST = request("POST", body=b"whole")
 

@@ -17,7 +17,7 @@ from mini_infra.learn.trace.show.text import open_rows
 from mini_infra.learn.trace.trace import Trace
 from tests.effort import THOROUGH
 from tests.learn.trace.scripted import labels
-from tests.manual.test_readmes import ROOT
+from tests.manual.rig import ROOT
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 

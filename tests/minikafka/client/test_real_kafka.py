@@ -1,9 +1,8 @@
 """The client and the tools against Apache Kafka itself: here only if `make real-kafka` has fetched it."""
 
 import pytest
-from click.testing import CliRunner
 
-from cli.main import main
+from tests.terminal import Terminal
 from tooling.processes.kafka import kafka_broker, tool
 
 TOPICS = "org.apache.kafka.tools.TopicCommand"
@@ -22,14 +21,7 @@ def real():
 
 @pytest.fixture
 def mini(real):
-    def typed(line, given=None):
-        result = CliRunner().invoke(
-            main, ["kafka", *line.split(" "), "--bootstrap-server", real.bootstrap], input=given
-        )
-        assert result.exit_code == 0, result.output
-        return result.stdout
-
-    return typed
+    return Terminal(f"kafka {{}} --bootstrap-server {real.bootstrap}")
 
 
 def words(text: str) -> list[list[str]]:

@@ -9,10 +9,8 @@ from minikafka.controller.image import MetadataImage
 from minikafka.records.metadata import PartitionChangeRecord
 from minikafka.wire.messages.topics import DeleteRecordsRequest
 from tests.golden.stories.moves import reassign
+from tests.minikafka.rig import WithSeparateController, filled, move, restart
 from tests.minikafka.simulated_nodes import Nodes, copy_of, in_world
-from tests.minikafka.test_auto_creation import WithSeparateController
-from tests.minikafka.test_missing_folders import restart
-from tests.minikafka.test_reassignments import filled, move
 from tests.waiting import eventually
 
 

@@ -10,7 +10,7 @@ from minikafka.log.validation import Origin
 from minikafka.records.batch import build_batch, read_records
 from minikafka.records.marker import COMMIT, Marker, build_marker, read_marker
 from minikafka.records.record import Record
-from tests.minikafka.log.fixtures import NOW, disk, open_log
+from tests.minikafka.log.rig import NOW, disk, open_log
 
 RETENTION_MS = 1000
 COMPACT = LogSettings(compact=True, delete=False, delete_retention_ms=RETENTION_MS, min_cleanable_dirty_ratio=0.0)

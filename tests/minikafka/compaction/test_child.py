@@ -12,7 +12,7 @@ from minikafka.compaction.plan import plan
 from minikafka.log.partition_log import PartitionLog
 from minikafka.records.batch import BadBatch
 from tests.minikafka.compaction.logs import COMPACT, roll, write
-from tests.minikafka.log.fixtures import NOW
+from tests.minikafka.log.rig import NOW
 from tooling.processes.child import our_program
 
 

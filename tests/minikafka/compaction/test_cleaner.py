@@ -18,8 +18,8 @@ from tests.golden.batches import batch, produce, records_of
 from tests.golden.stories.offsets import commit, fetch
 from tests.golden.transactional import Producer
 from tests.minikafka.compaction.logs import shown
+from tests.minikafka.live_broker import TIMEOUT_S, kcat
 from tests.minikafka.simulated_nodes import in_world
-from tests.minikafka.test_clients import TIMEOUT_S, kcat
 from tests.waiting import eventually
 from tooling.processes.kafka import mini_kafka_cluster
 

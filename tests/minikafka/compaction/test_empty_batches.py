@@ -9,7 +9,7 @@ from minikafka.records.batch import walk
 from minikafka.records.marker import ABORT, COMMIT
 from minikafka.replication.reading import read
 from tests.minikafka.compaction.logs import clean, end, new_log, roll, shown, write
-from tests.minikafka.log.fixtures import NOW, open_log
+from tests.minikafka.log.rig import NOW, open_log
 from tests.minikafka.replication.replicas import leader
 
 

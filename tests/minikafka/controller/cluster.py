@@ -204,3 +204,13 @@ def shown(partition: PartitionRegistration) -> str:
     if partition.leader_recovery_state:
         text += " recovering"
     return f"{text} epochs {partition.leader_epoch}/{partition.partition_epoch}"
+
+
+def registration(**changed):
+    fields = {
+        "broker_id": 0,
+        "cluster_id": CLUSTER_ID,
+        "incarnation_id": b"i" * 16,
+        "log_dirs": [directory(0)],
+    }
+    return BrokerRegistrationRequest(**{**fields, **changed})

@@ -14,17 +14,7 @@ from minikafka.wire.messages.controller import (
     BrokerRegistrationRequest,
     BrokerRegistrationResponse,
 )
-from tests.minikafka.controller.cluster import CLUSTER_ID, Cluster, directory, shown
-
-
-def registration(**changed):
-    fields = {
-        "broker_id": 0,
-        "cluster_id": CLUSTER_ID,
-        "incarnation_id": b"i" * 16,
-        "log_dirs": [directory(0)],
-    }
-    return BrokerRegistrationRequest(**{**fields, **changed})
+from tests.minikafka.controller.cluster import Cluster, directory, registration, shown
 
 
 def test_a_registration_is_kept_whole_under_the_epoch_of_its_offset():

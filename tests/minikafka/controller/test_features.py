@@ -6,8 +6,7 @@ from minikafka.controller.features import FEATURES, SAFE_DOWNGRADE, TRANSACTION_
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.cluster import UpdateFeaturesRequest
 from minikafka.wire.messages.controller import BrokerRegistrationRequest
-from tests.minikafka.controller.cluster import Cluster
-from tests.minikafka.controller.test_brokers import registration
+from tests.minikafka.controller.cluster import Cluster, registration
 
 
 def register(cluster, newest):

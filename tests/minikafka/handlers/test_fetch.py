@@ -9,8 +9,8 @@ from minikafka.replication.sessions import Sessions
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.fetch import FetchRequest, FetchResponse
 from tests.minikafka.replication.replicas import TOPIC_ID, append
+from tests.minikafka.rig import lone_broker
 from tests.minikafka.simulated_nodes import Client, Nodes, in_world
-from tests.minikafka.test_fast import lone_broker
 
 Topic = FetchRequest.Topic
 

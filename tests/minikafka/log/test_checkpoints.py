@@ -3,7 +3,7 @@ import pytest
 from durable.replace_file import replace_file
 from minikafka.log import checkpoints
 from minikafka.log.checkpoints import BadCheckpoint
-from tests.minikafka.log.fixtures import TOPIC_ID, disk
+from tests.minikafka.log.rig import TOPIC_ID, disk
 
 
 def written(content: bytes, path: str = "file"):

@@ -1,44 +1,15 @@
 """A compacted log, written by an Apache Kafka that was killed (record_compacted.py): all of it is kept, whatever the stop."""
 
-from pathlib import Path
 from zlib import crc32
 
 import pytest
 
-from minikafka.log.partition_log import PartitionLog
 from minikafka.records.batch import read_records, walk
 from minikafka.wire.errors import ErrorCode, KafkaError
-from simulation.disk import SimulatedDisk
-from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, disk
+from tests.minikafka.log.rig import FOLDER, RECORDED, copied, disk, held, opened
 
-RECORDED = Path(__file__).parent / "compacted"
 COUNT = 120
 METADATA = "partition.metadata"
-
-
-def copied(*left_out: str) -> SimulatedDisk:
-    on = disk()
-    on.mkdir(FOLDER)
-    for path in RECORDED.iterdir():
-        if path.name not in left_out:
-            file = on.open(f"{FOLDER}/{path.name}", "w")
-            file.append(path.read_bytes())
-            file.close()
-    return on
-
-
-def opened(on: SimulatedDisk, **arguments: object) -> PartitionLog:
-    return PartitionLog.open(on, FOLDER, topic_id=None, settings=SMALL, now_ms=NOW, **arguments)  # type: ignore[arg-type]
-
-
-def held(log: PartitionLog) -> dict[int, bytes]:
-    """Return the offset and the key of each record, as a consumer reads them."""
-    found, offset = {}, log.log_start_offset
-    while data := log.read(offset, 1000, log.log_end_offset).records:
-        for position, batch in walk(data):
-            found |= {record.offset: record.key for record in read_records(data, position)}
-            offset = batch.last_offset + 1
-    return found
 
 
 RECORDS = {

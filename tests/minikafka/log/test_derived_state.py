@@ -13,7 +13,7 @@ from minikafka.log.partition_log import PartitionLog
 from minikafka.log.segment import Segment
 from minikafka.log.validation import Origin
 from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
-from tests.minikafka.log.fixtures import NOW, SMALL, append, disk, open_log
+from tests.minikafka.log.rig import NOW, SMALL, append, disk, open_log
 
 SETTINGS = replace(SMALL, segment_bytes=1000)
 

@@ -8,7 +8,7 @@ import pytest
 
 from minikafka.log.epochs import LeaderEpochs, decode, encode
 from simulation.world import World
-from tests.minikafka.log.fixtures import disk
+from tests.minikafka.log.rig import disk
 
 
 def epochs(*entries: tuple[int, int]) -> LeaderEpochs:

@@ -5,9 +5,9 @@ import pytest
 from minikafka.wire.errors import ErrorCode
 from minikafka.wire.messages.topics import DeleteTopicsRequest
 from simulation.disk import SimulatedDisk
-from tests.minikafka.log.fixtures import sweep
+from tests.minikafka.log.rig import sweep
+from tests.minikafka.rig import restart
 from tests.minikafka.simulated_nodes import Nodes, in_world
-from tests.minikafka.test_missing_folders import restart
 from tests.waiting import eventually
 
 LOOK_ALIKES = ["1.log.swap", "20240105.log", "7.snapshot", "a.cleaned", "config.new", "db.snapshot", "users.deleted"]

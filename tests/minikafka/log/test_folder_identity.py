@@ -4,7 +4,7 @@ import pytest
 
 from minikafka.log.folder_identity import FolderError, check_metadata_log, check_together, read_identity
 from simulation.disk import SimulatedDisk
-from tests.minikafka.log.fixtures import disk
+from tests.minikafka.log.rig import disk
 
 ONE, TWO = "A" * 21 + "Q", "A" * 21 + "g"
 

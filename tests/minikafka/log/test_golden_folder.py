@@ -12,7 +12,7 @@ from minikafka.log.settings import LogSettings
 from minikafka.records.batch import read_records, walk
 from simulation.disk import SimulatedDisk
 from tests.golden.files import FOLDER
-from tests.minikafka.log.fixtures import append, disk
+from tests.minikafka.log.rig import append, disk
 
 RECORDED = FOLDER / "log"
 TOPIC = RECORDED / "golden-0"

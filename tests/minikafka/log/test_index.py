@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from minikafka.log.index import BadIndex, OffsetIndex, TimeIndex
-from tests.minikafka.log.fixtures import disk
+from tests.minikafka.log.rig import disk
 
 RISING = st.lists(st.integers(1, 50), min_size=1, max_size=40)
 

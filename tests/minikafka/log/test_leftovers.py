@@ -8,7 +8,7 @@ from minikafka.log.leftovers import clean_up_leftovers
 from minikafka.records.batch import build_batch
 from minikafka.records.record import Record
 from simulation.disk import SimulatedDisk
-from tests.minikafka.log.fixtures import disk
+from tests.minikafka.log.rig import disk
 
 FOLDER = "data/topic-0"
 

@@ -24,8 +24,9 @@ from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from simulation.disk import Image, SimulatedDisk
 from simulation.loop import SimulatedLoop
-from tests.minikafka.log.fixtures import (
+from tests.minikafka.log.rig import (
     FOLDER,
+    LARGE,
     NOW,
     SMALL,
     TOPIC_ID,
@@ -35,8 +36,6 @@ from tests.minikafka.log.fixtures import (
     disk,
     open_log,
 )
-
-LARGE = replace(SMALL, segment_bytes=1 << 20, max_message_bytes=1 << 20)
 
 
 def offsets(log: PartitionLog, offset: int = 0, up_to: int | None = None, max_bytes: int = 10_000) -> list[int]:

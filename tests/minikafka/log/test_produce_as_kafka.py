@@ -18,7 +18,7 @@ from minikafka.wire.messages.fetch import FetchResponse
 from minikafka.wire.messages.produce import ProduceRequest, ProduceResponse
 from tests.golden.files import FOLDER, question, read, reply
 from tests.golden.play import Scene
-from tests.minikafka.log.fixtures import disk
+from tests.minikafka.log.rig import disk
 
 NOW = 1_795_000_000_000
 KEEP = LogSettings(retention_ms=-1)

@@ -13,9 +13,8 @@ from minikafka.log.validation import Origin
 from minikafka.records.batch import walk
 from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
 from minikafka.wire.errors import ErrorCode, KafkaError
-from simulation.disk import SimulatedDisk
 from simulation.loop import SimulatedLoop
-from tests.minikafka.log.fixtures import FOLDER, NOW, SMALL, append, batch, delete_old_segments, disk, open_log
+from tests.minikafka.log.rig import FOLDER, NOW, SMALL, append, batch, delete_old_segments, disk, open_log, overwrite
 
 
 def contents(log: PartitionLog) -> list[tuple[int, bytes]]:
@@ -38,12 +37,6 @@ def epochs_in(log: PartitionLog) -> dict[int, int]:
 def fill(log: PartitionLog, count: int = 12) -> None:
     for number in range(count):
         append(log, f"value-{number}", epoch=number // 5, producer_id=9, producer_epoch=0, base_sequence=number)
-
-
-def overwrite(on: SimulatedDisk, path: str, content: bytes) -> None:
-    file = on.open(path, "w")
-    file.append(content)
-    file.close()
 
 
 def state(log: PartitionLog) -> tuple[object, ...]:

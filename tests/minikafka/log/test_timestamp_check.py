@@ -12,7 +12,7 @@ from minikafka.records.compression import Codec
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from minikafka.wire.messages.fetch import ListOffsetsRequest
-from tests.minikafka.log.fixtures import NOW, append, delete_old_segments, disk, open_log
+from tests.minikafka.log.rig import NOW, append, delete_old_segments, disk, open_log
 from tests.minikafka.simulated_nodes import in_world
 from tests.waiting import eventually
 

@@ -5,7 +5,7 @@ import pytest
 from minikafka.log import segment
 from minikafka.log.validation import Origin
 from minikafka.records.marker import ABORT, COMMIT, Marker, build_marker
-from tests.minikafka.log.fixtures import NOW, append, disk, open_log
+from tests.minikafka.log.rig import NOW, append, disk, open_log
 
 TRANSACTIONS = 5
 

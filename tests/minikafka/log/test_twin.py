@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from minikafka.records.batch import walk
 from tests.minikafka.log import fixtures
-from tests.minikafka.log.fixtures import NOW, batch, delete_old_segments
+from tests.minikafka.log.rig import NOW, batch, delete_old_segments
 
 PRODUCERS = st.sampled_from([-1, -1, 7, 8])
 

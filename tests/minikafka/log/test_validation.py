@@ -12,7 +12,7 @@ from minikafka.records.compression import Codec, unpack
 from minikafka.records.record import Record
 from minikafka.wire.errors import ErrorCode, KafkaError
 from tests.golden.batches import changed
-from tests.minikafka.log.fixtures import disk
+from tests.minikafka.log.rig import disk
 
 NOW = 1_795_000_000_000
 SIZES = [*range(130), *range(8120, 8200), 16_300, 16_400, 20_000]

@@ -16,7 +16,7 @@ from minikafka.network.zero_copy import SENDFILE_BYTES_MIN as SIZE
 from minikafka.network.zero_copy import send_directly
 from minikafka.records.batch import read_records
 from minikafka.records.record import Record
-from tests.minikafka.log.test_partition_log import LARGE, NOW, TOPIC_ID, append
+from tests.minikafka.log.rig import LARGE, NOW, TOPIC_ID, append
 from tests.systems import only_linux
 
 pytestmark = only_linux

@@ -11,9 +11,18 @@ from minikafka.security.sockets import Authenticator, Dialler, LoginSocket, NotA
 from simulation.network import NetworkOptions
 from simulation.world import World
 from tests.minikafka.security.clients import client_login
-from tests.minikafka.security.test_login import bare, handshake, refused, token
-from tests.minikafka.security.test_mechanisms import PASSWORD, USER, server_login
-from tests.minikafka.security.test_sockets import LOGIN, Echo, is_closed_in_silence
+from tests.minikafka.security.rig import (
+    LOGIN,
+    PASSWORD,
+    USER,
+    Echo,
+    bare,
+    handshake,
+    is_closed_in_silence,
+    refused,
+    server_login,
+    token,
+)
 
 HOST, PORT = "127.0.0.1", 9092
 

@@ -31,6 +31,7 @@ from minikafka.wire.frame import request_frame
 from minikafka.wire.messages.cluster import DescribeQuorumRequest
 from raft.transport import REJECTION, frame
 from tests.minikafka.security.clients import Caller
+from tests.terminal import Terminal
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -96,23 +97,20 @@ def test_aiokafka_logs_in(broker, mechanism):
 
 
 def test_our_tools_log_in_and_say_why_they_cannot(broker, tmp_path):
-    def mini(*words, config=broker.command_config, text=None):
-        return CliRunner().invoke(
-            main, ["kafka", *words, "--address", broker.url, "--command-config", str(config)], text
-        )
-
-    assert mini("produce", "ours", text="hello\n").exit_code == 0
-    assert mini("consume", "ours", "--from-beginning", "--count", "1").stdout == "hello\n"
-    assert "ours-0" in mini("status").stdout
+    mini = Terminal(f"kafka {{}} --address {broker.url} --command-config {broker.command_config}")
+    mini("produce ours", "hello\n")
+    assert mini("consume ours --from-beginning --count 1") == "hello\n"
+    assert "ours-0" in mini("status")
     wrong = tmp_path / "wrong"
+    mini = Terminal(f"kafka {{}} --address {broker.url} --command-config {wrong}")
     for old, new, reason in (
         (PASSWORD, "x", "Invalid username or password"),
         ("ssl.truststore.location", "#", "certificate verify failed"),
         ("SCRAM-SHA-512", "GSSAPI", "minikafka has the mechanisms"),
     ):
         wrong.write_text(broker.command_config.read_text().replace(old, new))
-        for result in mini("topics", "list", config=wrong), mini("status", config=wrong):
-            assert result.exit_code and reason in result.stderr
+        assert reason in mini.refusal("topics list")
+        assert reason in mini.refusal("status")
 
 
 def answer_to(port, request, context, login=None):

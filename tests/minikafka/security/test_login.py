@@ -2,7 +2,6 @@
 
 import pytest
 
-from minikafka.security.login import Refused
 from minikafka.security.plain import LoginFailed
 from minikafka.security.protection import MECHANISMS
 from minikafka.wire.errors import ErrorCode
@@ -10,31 +9,15 @@ from minikafka.wire.frame import read_response, request_frame
 from minikafka.wire.messages.cluster import ApiVersionsRequest, ApiVersionsResponse
 from minikafka.wire.messages.metadata import MetadataRequest
 from minikafka.wire.messages.security import (
-    SaslAuthenticateRequest,
     SaslAuthenticateResponse,
-    SaslHandshakeRequest,
     SaslHandshakeResponse,
 )
 from tests.minikafka.security.clients import client_login
-from tests.minikafka.security.test_mechanisms import PASSWORD, USER, server_login
-
-RIGHT = f"\0{USER}\0{PASSWORD}".encode()
+from tests.minikafka.security.rig import PASSWORD, RIGHT, USER, bare, handshake, refused, server_login, token
 
 
 def versions(version=0, software="test"):
     return request_frame(ApiVersionsRequest(client_software_name=software, client_software_version="1"), version, 7)
-
-
-def handshake(mechanism="PLAIN", version=1):
-    return request_frame(SaslHandshakeRequest(mechanism=mechanism), version, 7)
-
-
-def token(data=RIGHT, version=1):
-    return request_frame(SaslAuthenticateRequest(auth_bytes=data), version, 7)
-
-
-def bare(data):
-    return len(data).to_bytes(4, "big") + data
 
 
 def with_version(frame, version):
@@ -42,17 +25,6 @@ def with_version(frame, version):
 
 
 TOO_NEW = with_version(versions(3), 99)
-
-
-def refused(*frames):
-    """Send the frames to a new login, and return how it refuses the last one."""
-    server = server_login()
-    for frame in frames[:-1]:
-        server.step(frame)
-    with pytest.raises(Refused) as refusal:
-        server.step(frames[-1])
-    assert not server.done
-    return refusal.value
 
 
 @pytest.mark.parametrize("version", [0, 1, 2])

@@ -1,42 +1,32 @@
 """PLAIN, SCRAM and the login around them, without sockets.  tests/golden/stories/logins.py compares with Apache Kafka."""
 
-from base64 import b64decode
 from contextlib import suppress
 from random import Random
 
 import pytest
 
-from minikafka.controller.image import MetadataImage
-from minikafka.handlers.cluster import versions_response
 from minikafka.security import jaas
 from minikafka.security.initial_users import parse_initial_users
-from minikafka.security.login import Refused, ServerLogin
+from minikafka.security.login import Refused
 from minikafka.security.plain import LoginFailed
-from minikafka.security.protection import MECHANISMS, Protection
+from minikafka.security.protection import MECHANISMS
 from minikafka.security.scram import SCRAMS, ScramClient, ScramServer
 from minikafka.security.stores import read_store
 from tests.effort import THOROUGH
 from tests.minikafka.security.clients import client_login
+from tests.minikafka.security.rig import (
+    CLIENT_NONCE,
+    CREDENTIAL,
+    EXAMPLE,
+    IMAGE,
+    PASSWORD,
+    SERVER_NONCE,
+    SHA_256,
+    USER,
+    server_login,
+)
 
-SHA_256 = SCRAMS["SCRAM-SHA-256"]
-USER, PASSWORD = "a,=ö", "pä ss,="
-IMAGE = MetadataImage()
 IMAGE.apply([scram.credential_for(USER, PASSWORD, b"salt") for scram in SCRAMS.values()], 0, 0)
-
-CLIENT_NONCE, SERVER_NONCE = b"rOprNGfwEbeRWgbNEkqO", b"%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0"
-EXAMPLE = [
-    b"n,,n=user,r=" + CLIENT_NONCE,
-    b"r=" + CLIENT_NONCE + SERVER_NONCE + b",s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
-    b"c=biws,r=" + CLIENT_NONCE + SERVER_NONCE + b",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=",
-    b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=",
-]
-"""The example of RFC 7677 §3, for the password "pencil"."""
-CREDENTIAL = SHA_256.credential_for("user", "pencil", b64decode("W22ZaJ0SNY7soEsUEjb6gQ=="))
-
-
-def server_login():
-    sides = Protection(mechanisms=MECHANISMS, passwords={USER: PASSWORD}).sides(lambda: IMAGE)
-    return ServerLogin(sides, lambda request, version: versions_response(IMAGE, request, version))
 
 
 def converse(client, server, to_server=bytes, to_client=bytes):

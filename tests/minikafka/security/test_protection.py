@@ -18,7 +18,7 @@ from minikafka.security.stores import read_store
 from minikafka.security.tls import SUITES_OF_TLS_1_3, openssl_name, piped
 from serving.config import Given, SettingError
 from tests.certificates import handshake, make_certificate, self_signed
-from tests.minikafka.security.test_settings import OLDER_SUITE, accepting, client, security
+from tests.minikafka.security.rig import OLDER_SUITE, accepting, client, security
 
 PROTOCOL = "SASL_PLAINTEXT"
 OWN = "listener.name.sasl_plaintext."

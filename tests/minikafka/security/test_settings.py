@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.serialization import pkcs12
 from mini_infra.testing.kafka_security import Security as SecuritySetup
 from mini_infra.testing.kafka_security import certificates, jaas
 from minikafka.controller.image import MetadataImage
-from minikafka.main import arguments_of, known, known_variables
-from minikafka.security.protection import Security, client_dialler
+from minikafka.main import arguments_of, known_variables
+from minikafka.security.protection import Security
 from minikafka.security.tls import SUITES_OF_TLS_1_3
 from minikafka.settings.addresses import listeners_of
 from minikafka.settings.broker_options import check_change
@@ -24,10 +24,10 @@ from minikafka.wire.errors import KafkaError
 from serving.config import Given, SettingError
 from serving.readers import read_arguments, read_environment
 from tests.certificates import handshake
+from tests.minikafka.security.rig import OLDER_SUITE, accepting, client, on_one_line, security, settings_of
 
 SECRET = "sesame-1f9c"
 OWN = "listener.name.sasl_ssl."
-OLDER_SUITE = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
 
 
 @pytest.fixture(scope="module")
@@ -63,36 +63,9 @@ def beside_the_files(files, monkeypatch):
     monkeypatch.chdir(files)
 
 
-def settings_of(changes, protocol="SASL_SSL", more=()):
-    """Return the settings of a node whose listeners have `protocol`.  A change to None leaves a setting out."""
-    listeners = {"listeners": f"{protocol}://127.0.0.1:1,CONTROLLER://127.0.0.1:2"}
-    properties = listeners | SecuritySetup(protocol, "PLAIN").of_node() | changes
-    return OPTIONS.load(
-        known(Given(name, [text], "a file") for name, text in properties.items() if text is not None), more
-    )
-
-
-def security(changes, protocol="SASL_SSL", more=()):
-    settings = settings_of(changes, protocol, more)
-    return Security(settings, listeners_of(settings))
-
-
-def client(changes):
-    properties = SecuritySetup("SSL", "PLAIN").of_java() | changes
-    return client_dialler(Given(name, [text], "") for name, text in properties.items()).tls
-
-
-def accepting(changes, protocol="SSL"):
-    return security(changes, protocol).protections[protocol].tls
-
-
 # -- what takes effect --------------------------------------------------------------------------------------------------
 
 PKCS12 = {"ssl.keystore.location": "keys.jks", "ssl.keystore.password": SECRET}
-
-
-def on_one_line(name):
-    return " ".join(Path(name).read_text().split())
 
 
 @pytest.mark.heavy

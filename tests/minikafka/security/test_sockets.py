@@ -9,24 +9,9 @@ from mini_infra.testing.kafka_security import Security as SecuritySetup
 from minikafka.security import sockets
 from minikafka.security.protection import client_dialler
 from minikafka.security.sockets import Authenticator, Dialler, NotAdmitted
-from minikafka.wire.frame import request_frame
-from minikafka.wire.messages.security import SaslAuthenticateRequest
 from serving.config import Given
 from tests.minikafka.security.clients import client_login
-from tests.minikafka.security.test_mechanisms import PASSWORD, USER, server_login
-from tests.minikafka.security.test_settings import accepting
-
-LOGIN = client_login("PLAIN", USER, PASSWORD).first + request_frame(
-    SaslAuthenticateRequest(auth_bytes=f"\0{USER}\0{PASSWORD}".encode()), 1, 1
-)
-
-
-class Echo(asyncio.Protocol):
-    def connection_made(self, transport):
-        self.transport = transport
-
-    def data_received(self, data):
-        self.transport.write(data)
+from tests.minikafka.security.rig import LOGIN, PASSWORD, USER, Echo, accepting, is_closed_in_silence, server_login
 
 
 @pytest.fixture(params=["asyncio", "uvloop", "asyncio with TLS", "uvloop with TLS"])
@@ -62,13 +47,6 @@ def with_authenticator(request):
             runner.run(play(story))
 
     return run
-
-
-async def is_closed_in_silence(reader):
-    try:
-        return await reader.read() == b""
-    except ConnectionResetError:
-        return True
 
 
 def test_what_is_sent_ahead_reaches_the_next_protocol_whole(with_authenticator):

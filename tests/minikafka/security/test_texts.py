@@ -7,7 +7,7 @@ import pytest
 from minikafka.security import jaas
 from minikafka.security.initial_users import parse_initial_users, warn_of_missing_users
 from minikafka.security.stores import Store, read_pem, read_store
-from tests.minikafka.security.test_mechanisms import SHA_256
+from tests.minikafka.security.rig import SHA_256
 
 # -- JAAS -------------------------------------------------------------------------------------------------------------
 

@@ -9,7 +9,7 @@ from minikafka.records.metadata import RemoveUserScramCredentialRecord
 from minikafka.security.plain import LoginFailed, PlainClient, PlainServer
 from minikafka.security.protection import Protection
 from minikafka.security.scram import SCRAMS, ScramClient, ScramServer, xor
-from tests.minikafka.security.test_mechanisms import CLIENT_NONCE, CREDENTIAL, EXAMPLE, SERVER_NONCE, SHA_256
+from tests.minikafka.security.rig import CLIENT_NONCE, CREDENTIAL, EXAMPLE, SERVER_NONCE, SHA_256
 
 WRONG = "Invalid username or password"
 MALFORMED = "Invalid SCRAM message"

@@ -8,8 +8,7 @@ from mini_infra.testing.kafka_security import certificates
 from minikafka.security.initial_users import USER
 from minikafka.security.jaas import PLAIN_MODULE
 from serving.config import Given, SettingError
-from tests.minikafka.settings.test_image_variables import loaded, protections
-from tests.minikafka.settings.test_image_variables import set_variables as set_variables
+from tests.minikafka.settings.rig import loaded, protections
 
 USERS = """
     KAFKA_CLIENT_USERS=ann

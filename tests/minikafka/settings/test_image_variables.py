@@ -1,7 +1,6 @@
 """An `environment:` block that was written for one of Kafka's images configures a node, if the flag asks for that."""
 
 import asyncio
-import os
 import signal
 from contextlib import closing, contextmanager, suppress
 from random import Random
@@ -10,16 +9,15 @@ import pytest
 
 from mini_infra.testing.kafka_security import certificates
 from minikafka.client.cluster import Cluster
-from minikafka.main import main, with_image_variables
+from minikafka.main import main
 from minikafka.security.jaas import PLAIN_MODULE
-from minikafka.security.protection import Security, client_dialler
-from minikafka.settings.addresses import listeners_of
+from minikafka.security.protection import client_dialler
 from minikafka.settings.image_variables import FLAG, property_of
-from minikafka.settings.options import OPTIONS
 from minikafka.wire.errors import KafkaError
 from minikafka.wire.messages.metadata import MetadataRequest
 from serving.config import Given, SettingError
-from tests.minikafka.test_main import command, running
+from tests.minikafka.live_broker import command, running
+from tests.minikafka.settings.rig import loaded, protections
 from tooling.processes.child import Child, free_port
 
 APACHE = """
@@ -62,22 +60,6 @@ BITNAMI = """
     KAFKA_NUM_PARTITIONS=6
     KAFKA_TLS_SERVICE_HOST=10.0.0.1
 """
-
-
-@pytest.fixture
-def set_variables(monkeypatch):
-    """Return a function that sets the variables in a block of NAME=value lines."""
-    for name in [name for name in os.environ if name.startswith("KAFKA_")]:
-        monkeypatch.delenv(name)
-    return lambda block: [monkeypatch.setenv(*line.strip().split("=", 1)) for line in block.strip().splitlines()]
-
-
-def loaded(*from_file: Given):
-    return OPTIONS.load(with_image_variables(from_file, {}))
-
-
-def protections():
-    return Security(settings := loaded(), listeners_of(settings)).protections
 
 
 @pytest.mark.parametrize("block", [APACHE, CONFLUENT, BITNAMI], ids=["apache", "confluent", "bitnami"])

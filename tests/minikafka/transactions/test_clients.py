@@ -6,7 +6,7 @@ import aiokafka
 import confluent_kafka
 import pytest
 
-from tests.minikafka.test_clients import TIMEOUT_S, kcat
+from tests.minikafka.live_broker import TIMEOUT_S, kcat
 
 COURSE = ((b"first", True), (b"aborted", False), (b"second", True), (b"aborted too", False))
 

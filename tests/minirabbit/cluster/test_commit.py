@@ -10,8 +10,8 @@ from minirabbit.cluster.queue_server import Origin
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import EMPTY
 from tests.minirabbit.cluster.memory_cluster import KINDS
-from tests.minirabbit.cluster.test_forwarding import FULL_AT_ONE, hold_up, refusal
-from tests.minirabbit.connections.test_fair_share import ENDS
+from tests.minirabbit.cluster.rig import FULL_AT_ONE, hold_up, refusal
+from tests.minirabbit.connections.rig import ENDS
 from tests.minirabbit.memory_client import publishing
 
 PARTIAL = "PRECONDITION_FAILED - partial tx completion"

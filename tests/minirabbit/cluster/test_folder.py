@@ -12,7 +12,7 @@ from minirabbit.cluster.folder import MemberFile
 from minirabbit.starting import CannotStart, open_folder
 from raft.membership import Membership
 from raft.storage import Store
-from tests.minirabbit.settings.test_options import load
+from tests.minirabbit.settings.rig import load
 
 
 def settings_of(folder, name="a", names="abc"):

@@ -12,10 +12,9 @@ from minirabbit.resources.counters import OF_A_QUEUE
 from minirabbit.wire import methods as m
 from minirabbit.wire.properties import make_header, properties_of
 from tests.minirabbit.cluster.memory_cluster import LEASE_MS, QUORUM, bodies_of
-from tests.minirabbit.connections.test_fair_share import ENDS
+from tests.minirabbit.cluster.rig import FULL_AT_ONE, hold_up, refusal
+from tests.minirabbit.connections.rig import ENDS
 from tests.minirabbit.memory_client import publishing
-
-FULL_AT_ONE = {"x-max-length": 1, "x-overflow": "reject-publish"}
 
 
 @pytest.fixture
@@ -23,17 +22,6 @@ def client(cluster, kind):
     """A client of b.  The queue q is of each kind, and a classic one has its home on c."""
     cluster.c.client().declare("q", kind)
     return cluster.b.client()
-
-
-def hold_up(cluster, is_held=True):
-    """Stop or resume both ways from b to the queue q."""
-    cluster.b.lags = cluster.c.is_frozen = is_held
-    cluster.settle()
-
-
-def refusal(replies):
-    (close,) = replies
-    return close.reply_text
 
 
 # -- publishes ------------------------------------------------------------------------------------------------------------

@@ -10,7 +10,7 @@ from minirabbit.store.no_log import NoLog
 from minirabbit.wire import methods as m
 from tests.minirabbit.cluster.memory_cluster import bodies_of
 from tests.minirabbit.memory_client import publishing
-from tests.minirabbit.queues.queue_fixtures import MemoryLog
+from tests.minirabbit.queues.rig import MemoryLog
 
 
 class Store(NoLog):

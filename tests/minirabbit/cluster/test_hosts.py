@@ -5,21 +5,9 @@ import pytest
 from minirabbit.cluster.proxies import LOG
 from minirabbit.wire import methods as m
 from tests.minirabbit.cluster.memory_cluster import QUORUM, bodies_of, commands_of
+from tests.minirabbit.cluster.rig import TO_ALL, bound, reject
 
-TO_ALL = {"x-dead-letter-exchange": "amq.fanout"}
 AT_LEAST_ONCE = {**QUORUM, **TO_ALL, "x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}
-
-
-def bound(node, name, arguments=None):
-    client = node.client()
-    client.declare(name, arguments)
-    client.call(m.QueueBind(queue=name, exchange="amq.fanout"))
-
-
-def reject(client, *bodies):
-    """Publish these bodies to the queue `source`, and reject them there."""
-    client.fill("source", *bodies)
-    client.call(*[m.BasicGet(queue="source")] * len(bodies), m.BasicNack(0, True, False))
 
 
 def held(cluster):

@@ -9,7 +9,7 @@ from minirabbit.definitions.transfer import export_definitions
 from minirabbit.server import Server
 from minirabbit.wire import methods as m
 from tests.contracts.servers.rabbit.subjects import Rabbit
-from tests.minirabbit.cluster.test_durability import fill_up
+from tests.minirabbit.cluster.rig import fill_up
 from tests.minirabbit.cluster.whole_nodes import PLACES, on_three_nodes
 
 

@@ -13,9 +13,7 @@ from minirabbit.queues.timers import TURN_WORK
 from minirabbit.resources.alarms import BACKLOG
 from minirabbit.wire import methods as m
 from tests.minirabbit.cluster.memory_cluster import QUORUM, Cluster
-from tests.minirabbit.cluster.test_durability import TO_TARGET, confirm, fill_up
-from tests.minirabbit.cluster.test_hosts import TO_ALL, bound, reject
-from tests.minirabbit.cluster.test_upgrade import knowing, restart
+from tests.minirabbit.cluster.rig import TO_ALL, TO_TARGET, bound, confirm, fill_up, knowing, reject, restart
 from tests.minirabbit.cluster.whole_nodes import on_three_nodes
 
 TEN = [b"%d" % number for number in range(10)]

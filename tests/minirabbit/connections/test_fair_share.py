@@ -10,22 +10,16 @@ from minirabbit.wire.methods import (
     BasicQos,
     ChannelClose,
     ChannelCloseOk,
-    ConnectionClose,
     QueueBind,
     QueueDeclare,
     QueueDeclareOk,
     QueueDelete,
 )
+from tests.minirabbit.connections.rig import ENDS
 from tests.minirabbit.memory_client import Client, make_broker, publishing
 
 COUNT = 50
 BODIES = [b"%d" % number for number in range(COUNT + 1)]
-ENDS = {
-    "the client closes": lambda session: session.receive(ConnectionClose(200, "").frame(0)),
-    "the server closes": lambda session: session.close(320, "by an operator"),
-    "the socket dies": lambda session: session.lost(),
-}
-"""The ways in which a connection can end."""
 
 
 @pytest.fixture

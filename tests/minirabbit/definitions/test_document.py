@@ -1,18 +1,9 @@
 """Documents of definitions: reading, complaints, writing."""
 
-import json
-from pathlib import Path
-
 import pytest
 
 from minirabbit.definitions.document import BadDefinitions, document_of, items_of
-
-DOCUMENTS = Path(__file__).parent / "documents"
-"""Exported by RabbitMQ 3.10.8: the same broker by rabbitmqctl, by the management API, and one virtual host of it."""
-
-
-def read(name: str) -> dict[str, object]:
-    return json.loads((DOCUMENTS / f"{name}.json").read_text())
+from tests.minirabbit.definitions.rig import read
 
 
 def values_of(document: object, section: str, vhost: str | None = None) -> list[dict[str, object]]:

@@ -8,7 +8,7 @@ import pytest
 from minirabbit.definitions.document import BadDefinitions
 from minirabbit.definitions.transfer import export_definitions, import_definitions
 from tests.minirabbit.brokers import make_broker, publish
-from tests.minirabbit.definitions.test_document import read
+from tests.minirabbit.definitions.rig import read
 
 
 def entries(document: dict[str, object], section: str) -> set[str]:

@@ -14,8 +14,8 @@ from minirabbit.management.views import as_json
 from minirabbit.wire.methods import QueueDeclare
 from minirabbit.wire.types import Timestamp
 from tests.minirabbit.brokers import make_broker
+from tests.minirabbit.management.rig import site
 from tests.minirabbit.management.story import ALL, GET, MESSAGE
-from tests.minirabbit.management.test_site import site
 
 POLICY = {"pattern": ".", "definition": {"max-length": 1}}
 JOBS = json.dumps({"queues": [{"name": "café", "vhost": "/"}]}, ensure_ascii=False, indent=1).encode()

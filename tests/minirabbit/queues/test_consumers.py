@@ -4,7 +4,7 @@ import pytest
 
 from minirabbit.errors import AccessRefused
 from minirabbit.queues.consumers import ChannelPrefetch, end_subscriptions
-from tests.minirabbit.queues.queue_fixtures import Client, Host, drain, publish
+from tests.minirabbit.queues.rig import Client, Host, drain, publish
 
 
 @pytest.fixture

@@ -11,9 +11,8 @@ from minirabbit.queues.death_history import deaths_of
 from minirabbit.queues.held_letters import FAILURES_MAX
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
-from tests.minirabbit.queues.queue_fixtures import MemoryLog
+from tests.minirabbit.queues.rig import SAFE, MemoryLog
 
-SAFE = {"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once"}
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 ONLY_ONE = {"x-max-length": 1, "x-overflow": "reject-publish"}
 

@@ -12,7 +12,7 @@ from simulation.disk import SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
 from tests.minirabbit.cluster.memory_cluster import Cluster
 from tests.minirabbit.memory_client import Client, publishing
-from tests.minirabbit.queues.queue_fixtures import MemoryLog
+from tests.minirabbit.queues.rig import MemoryLog
 
 TRACE = {"trace": "t" * 4000}
 EXCESS = len(make_header(1, headers=TRACE, delivery_mode=2, priority=0)) - SMALL_HEADER_BYTES

@@ -7,7 +7,7 @@ import pytest
 from minirabbit.queues.leniency import EXPIRED, GET_REFUSED, PUBLISH_REFUSED
 from minirabbit.versions import VERSIONS
 from tests.minirabbit.cluster.whole_nodes import on_three_nodes
-from tests.minirabbit.queues.queue_fixtures import Client, Host, drain, publish
+from tests.minirabbit.queues.rig import Client, Host, drain, publish
 
 KINDS = pytest.mark.parametrize(("kind", "warnings"), [("quorum", 1), ("classic", 0)])
 USES = {

@@ -4,7 +4,7 @@ import pytest
 
 from minirabbit.message import Message, address_of
 from minirabbit.wire.properties import make_header
-from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, drain, publish
+from tests.minirabbit.queues.rig import PLAIN, Client, Host, drain, publish
 
 
 @pytest.fixture

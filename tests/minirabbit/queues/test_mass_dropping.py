@@ -10,7 +10,7 @@ from minirabbit.wire.methods import BasicGet, BasicGetEmpty
 from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
 from tests.minirabbit.memory_client import Client as Connection
-from tests.minirabbit.queues.queue_fixtures import Client, MemoryLog
+from tests.minirabbit.queues.rig import Client, MemoryLog
 
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
 BODY, COUNT = bytes(100_000), 300

@@ -6,7 +6,7 @@ import pytest
 
 from minirabbit.errors import AccessRefused
 from minirabbit.queues.paged_out import NUMBER_BYTES
-from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, a_message, drain, publish
+from tests.minirabbit.queues.rig import PLAIN, Client, Host, a_message, drain, publish
 
 
 @pytest.fixture

@@ -22,7 +22,7 @@ from minirabbit.queues.large_headers import SMALL_HEADER_BYTES
 from minirabbit.queues.timers import Timers
 from minirabbit.store.contract import Recovered
 from minirabbit.wire.properties import make_header, properties_of
-from tests.minirabbit.queues.queue_fixtures import Host
+from tests.minirabbit.queues.rig import Host
 
 ANSWERS = st.sampled_from(["nack", "nack", "ack", "reject"])
 

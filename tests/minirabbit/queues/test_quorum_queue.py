@@ -8,7 +8,7 @@ from minirabbit.queues.consumers import ChannelPrefetch, end_subscriptions
 from minirabbit.queues.queue import Queue
 from minirabbit.versions import VERSIONS
 from minirabbit.wire.properties import make_header, properties_of
-from tests.minirabbit.queues.queue_fixtures import Client, Host, drain
+from tests.minirabbit.queues.rig import Client, Host, drain
 
 
 @pytest.fixture

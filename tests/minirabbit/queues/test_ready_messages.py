@@ -10,7 +10,7 @@ from minirabbit.queues.timers import Timers
 from minirabbit.store.contract import Recovered
 from minirabbit.store.no_log import NoLog
 from minirabbit.versions import VERSIONS
-from tests.minirabbit.queues.queue_fixtures import PLAIN, Client, Host, a_message, drain, publish
+from tests.minirabbit.queues.rig import PLAIN, Client, Host, a_message, drain, publish
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ from minirabbit.wire import methods as m
 from tests.minirabbit import memory_client
 from tests.minirabbit.cluster.memory_cluster import KINDS, Cluster
 from tests.minirabbit.memory_client import make_broker, publishing
-from tests.minirabbit.queues.queue_fixtures import Client, Host, publish
+from tests.minirabbit.queues.rig import Client, Host, publish
 
 LARGE = [bytes(100)] * 10
 SMALL = [b"s"] * 10

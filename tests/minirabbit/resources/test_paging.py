@@ -13,7 +13,7 @@ from simulation.disk import DiskOptions, SimulatedDisk
 from tests.minirabbit.brokers import broker_on, make_broker, pass_time, publish, take
 from tests.minirabbit.live_server import live_server
 from tests.minirabbit.memory_client import Client
-from tests.minirabbit.queues.queue_fixtures import MemoryLog
+from tests.minirabbit.queues.rig import MemoryLog
 
 LIMIT = 100_000
 

@@ -7,28 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from minirabbit.routing.bindings import Binding
-from minirabbit.routing.exchanges import Exchange
 from minirabbit.routing.topic_tree import Node, TopicMatcher
 from minirabbit.routing.topics import PlainTopicMatcher, fits
 from tests.minirabbit.routing.messages import PLAIN, NamedQueue
-
-TOPIC = Exchange("t", "topic")
+from tests.minirabbit.routing.rig import TOPIC, matching, tree_of
 
 
 def split(key: str) -> list[str]:
     return key.split(".") if key else []
-
-
-def tree_of(*patterns: str, kind=TopicMatcher) -> TopicMatcher[NamedQueue]:
-    """A matcher in which each pattern leads to a queue of the same name."""
-    matcher: TopicMatcher[NamedQueue] = kind(TOPIC)
-    for pattern in patterns:
-        matcher.add(Binding(TOPIC, NamedQueue(pattern), pattern, {}))
-    return matcher
-
-
-def matching(matcher: TopicMatcher[NamedQueue], key: str) -> set[str]:
-    return {queue.name for queue in matcher.match([key], PLAIN)}
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from minirabbit.settings.cluster_options import member_names
 from minirabbit.settings.options import OPTIONS, backlog_limit
 from serving.config import SettingError
 from serving.readers import read_arguments
-from tests.minirabbit.settings.test_options import load
+from tests.minirabbit.settings.rig import load
 
 THREE = "c=localhost:3,a=127.0.0.1:1,b=[::1]:2"
 MEMBER = f"cluster = {THREE}\nnode-name = a\n"

@@ -8,8 +8,8 @@ import pytest
 from minirabbit.definitions.policies import Policies, Policy
 from minirabbit.settings.notices import notices
 from serving.config import SettingError
-from tests.minirabbit.cluster.test_server import on_three_nodes
-from tests.minirabbit.settings.test_options import load
+from tests.minirabbit.cluster.whole_nodes import on_three_nodes
+from tests.minirabbit.settings.rig import load
 
 
 def formation(*names):

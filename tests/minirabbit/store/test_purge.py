@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.minirabbit.queues.queue_fixtures import PLAIN, Host, a_message, publish
+from tests.minirabbit.queues.rig import PLAIN, Host, a_message, publish
 
 
 @pytest.fixture

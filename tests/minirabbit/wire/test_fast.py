@@ -14,7 +14,7 @@ from minirabbit.wire.reader import Reader
 from serving.readers import read_arguments
 from tests.minirabbit.memory_client import Client, make_broker, publishing
 from tests.minirabbit.wire.frames import ACK, HEARTBEAT, PUBLISH, frame, header, message
-from tests.minirabbit.wire.test_reader import STREAM
+from tests.minirabbit.wire.rig import STREAM
 
 PATHS = {"_read_whole_messages", "_read_repeated", "_read_method_run"}
 RUNS = frame(1, 1, ACK) * 3 + message(1, b"same") * 3 + frame(1, 2, ACK) * 2 + message(2, b"") * 3 + STREAM

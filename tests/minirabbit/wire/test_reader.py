@@ -11,28 +11,9 @@ from hypothesis import strategies as st
 from minirabbit.errors import AmqpError, FrameError, UnexpectedFrame
 from minirabbit.wire.fast import FastReader
 from minirabbit.wire.reader import Item, Reader, announced_size
-from tests.minirabbit.wire.frames import ACK, CLOSE, CLOSE_OK, HEARTBEAT, PUBLISH, frame, header, message
+from tests.minirabbit.wire.frames import ACK, CLOSE, CLOSE_OK, PUBLISH, frame, header, message
+from tests.minirabbit.wire.rig import OTHER, PERSISTENT, STREAM
 
-OTHER = PUBLISH.replace(b"\x01k", b"\x01j")
-PERSISTENT = b"\x10\x00\x02"
-
-STREAM = (
-    message(1, b"one")
-    + message(1, b"two")
-    + message(1, b"three")
-    + HEARTBEAT
-    + message(1, b"")
-    + frame(1, 1, ACK)
-    + message(2, b"two", OTHER, PERSISTENT)
-    + message(2, b"a body in pieces", piece=5)
-    + frame(1, 1, PUBLISH)
-    + message(2, b"two")
-    + frame(2, 1, header(4))
-    + HEARTBEAT
-    + frame(3, 1, b"mi")
-    + frame(1, 3, ACK)
-    + frame(3, 1, b"xd")
-)
 ITEMS: list[Item] = [
     (1, PUBLISH, header(3), b"one"),
     (1, PUBLISH, header(3), b"two"),

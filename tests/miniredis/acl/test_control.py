@@ -7,23 +7,17 @@ import pytest
 from miniredis.command import COMMANDS, READONLY, WRITE
 from miniredis.introspection.facts import keys_and_flags, names_keys
 from miniredis.introspection.usage import arguments_of
+from tests.miniredis.acl.rig import NO_KEY, alice
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.miniredis.persistence.persistent_engine import killed_and_started, new_disk, started
 from tests.oracles.generators import usage
 
-NO_KEY = "NOPERM No permissions to access a key"
 NO_AUTH = "NOAUTH Authentication required."
 
 
 @pytest.fixture
 def redis():
     return Redis()
-
-
-def alice(redis, rules="+@all ~* &*"):
-    client = redis.connect()
-    assert (redis.ask(f"ACL SETUSER alice on >pw {rules}"), redis.ask("AUTH alice pw", client=client)) == ("OK", "OK")
-    return client
 
 
 @pytest.mark.parametrize("change", [b"AUTH alice pw", b"ACL SETUSER default resetkeys"])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.miniredis.acl.test_files import server_of
+from tests.miniredis.acl.rig import server_of
 from tests.miniredis.engine_fixtures import Redis
 
 

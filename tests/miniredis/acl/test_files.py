@@ -3,29 +3,16 @@
 import pytest
 
 from miniredis.acl import selectors
-from miniredis.process.machine import Machine
 from miniredis.settings.options import OPTIONS
 from serving.config import SettingError
-from serving.program import include_files
-from serving.readers import read_arguments, read_redis_conf
+from serving.readers import read_redis_conf
+from tests.miniredis.acl.rig import server_of
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.test_main import started
+from tests.miniredis.rig import started
 from tests.oracles.real_redis import RawClient, real_redis
 from tooling.processes.redis import mini_redis
 
 RULES = "on >pw ~jobs:* %R~it's &news +@stream -xdel +select|1 (+get ~config:*)"
-
-
-def server_of(path, *arguments):
-    """Return an engine that has started in the folder of the configuration file at `path`."""
-    overrides = read_arguments(arguments).given
-    lines = read_redis_conf(path.read_text(), include=lambda name: include_files(str(path.parent / name)))
-    loaded = OPTIONS.load(lines, overrides)
-    redis = Redis(arguments="", user=loaded.user, requirepass=loaded.requirepass, aclfile=loaded.aclfile)
-    redis.engine.host = Machine(redis.engine.settings, str(path), lambda options: False, str(path.parent), overrides)
-    if loaded.aclfile:
-        redis.engine.acl.load_file()
-    return redis
 
 
 @pytest.mark.parametrize(

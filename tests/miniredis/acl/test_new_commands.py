@@ -10,7 +10,7 @@ from miniredis.command import COMMANDS, WRITE, command
 from miniredis.commands.options import counted_keys
 from miniredis.introspection import facts
 from miniredis.introspection.usage import arguments_of
-from tests.miniredis.acl.test_control import NO_KEY, alice
+from tests.miniredis.acl.rig import NO_KEY, alice
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.oracles.generators.usage import spoiled
 

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from miniredis.commands.bitmaps import HOLDS, RUN_BYTES, count_bits, find_bit
-from tests.miniredis.commands.test_sorted_sets import events
+from tests.miniredis.commands.rig import events
 from tests.miniredis.engine_fixtures import Redis
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.miniredis.commands.test_sorted_sets import bulk, events
+from tests.miniredis.commands.rig import array, events
 from tests.miniredis.engine_fixtures import Redis
 
 
@@ -28,7 +28,7 @@ def test_geoadd_is_a_zadd_and_written_down_as_one(redis):
 
 def test_places_come_back_as_near_as_52_bits_can_say(redis):
     assert redis("GEOPOS", "Sicily", "Palermo", "none") == (
-        b"*2\r\n" + bulk("13.36138933897018433", "38.11555639549629859") + b"*-1\r\n"
+        b"*2\r\n" + array("13.36138933897018433", "38.11555639549629859") + b"*-1\r\n"
     )
     redis.client.speak(3)
     assert redis("GEOPOS", "Sicily", "Palermo") == b"*1\r\n*2\r\n,13.36138933897018433\r\n,38.11555639549629859\r\n"
@@ -60,13 +60,13 @@ def test_geohashes_and_distances(redis):
     ],
 )
 def test_places_are_found_in_a_circle_or_a_box(redis, options, found):
-    assert redis("GEOSEARCH", "Sicily", *options.split()) == bulk(*found.split())
+    assert redis("GEOSEARCH", "Sicily", *options.split()) == array(*found.split())
 
 
 def test_what_is_found_comes_with_what_was_asked_for(redis):
     assert ask(redis, "GEORADIUS Sicily 15 37 100 km WITHCOORD WITHHASH WITHDIST") == (
         b"*1\r\n*4\r\n$7\r\nCatania\r\n$7\r\n56.4413\r\n:3479447370796909\r\n"
-        + bulk("15.08726745843887329", "37.50266842333162032")
+        + array("15.08726745843887329", "37.50266842333162032")
     )
 
 

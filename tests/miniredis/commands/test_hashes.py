@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from miniredis.commands import hashes
-from tests.miniredis.commands.collection_fixtures import (
+from tests.miniredis.commands.rig import (
     NOT_AN_INTEGER,
     SYNTAX,
     WRONG_TYPE,

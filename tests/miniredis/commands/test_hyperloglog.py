@@ -3,7 +3,7 @@
 import pytest
 
 from miniredis.values.hyperloglog import NEW
-from tests.miniredis.commands.test_sorted_sets import events
+from tests.miniredis.commands.rig import events
 from tests.miniredis.engine_fixtures import Redis
 
 STALE_HEAD = b"HYLL\x01\x00\x00\x00" + bytes(7) + b"\x80"

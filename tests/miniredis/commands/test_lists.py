@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.miniredis.commands.collection_fixtures import (
+from tests.miniredis.commands.rig import (
     NOT_AN_INTEGER,
     SYNTAX,
     WRONG_TYPE,

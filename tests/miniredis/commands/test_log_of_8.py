@@ -1,30 +1,16 @@
 """The stream, string and bit commands of Redis 8 are logged as older commands, and these rebuild the same data."""
 
-from copy import copy
 from itertools import islice
 from random import Random
 
 import pytest
 
 from miniredis.keyspace.sizes import size_of
-from miniredis.values.streams import Stream
-from tests.miniredis.commands.test_stream_log import groups_of, replayed
+from tests.miniredis.commands.rig import data_of, replayed
 from tests.miniredis.engine_fixtures import Redis
 from tests.oracles.generators import streams_8, strings_8
 
 WORDS_OF_8 = {b"KEEPREF", b"DELREF", b"ACKED", b"CLAIM"}
-
-
-def data_of(redis):
-    """Return each key with its expiry time and its value.  Of a stream, that includes the counters and the groups."""
-    found = {}
-    for key, value, at_ms in redis.client.database.items():
-        if type(value) is Stream:
-            counters = value.first_id, value.last_id, value.max_deleted_id, value.entries_added
-            found[key] = at_ms, list(value.items()), counters, groups_of(redis, key)
-        else:
-            found[key] = at_ms, copy(value)
-    return found
 
 
 @pytest.mark.heavy

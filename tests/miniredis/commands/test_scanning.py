@@ -4,7 +4,7 @@ import pytest
 
 from miniredis.commands.scanning import parse_cursor
 from miniredis.errors import RedisError
-from tests.miniredis.commands.collection_fixtures import NOT_AN_INTEGER, SYNTAX, array, words
+from tests.miniredis.commands.rig import NOT_AN_INTEGER, SYNTAX, array, words
 from tests.miniredis.engine_fixtures import Redis
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from miniredis.command import COMMANDS
-from tests.miniredis.commands.test_sorted_sets import bulk, events, scores
+from tests.miniredis.commands.rig import array, events, scores
 from tests.miniredis.engine_fixtures import Redis
 
 
@@ -31,15 +31,15 @@ def redis() -> Redis:
     ],
 )
 def test_sets_are_combined(redis, request_words, found):
-    assert redis(*request_words.split()) == bulk(*found.split())
+    assert redis(*request_words.split()) == array(*found.split())
 
 
 def test_opposite_infinities_make_zero():
     redis = Redis()
     redis("ZADD", "x", "inf", "a")
     redis("ZADD", "y", "-inf", "a")
-    assert redis("ZUNION", 2, "x", "y", "WITHSCORES") == bulk("a", "0")
-    assert redis("ZUNION", 1, "x", "WEIGHTS", 0, "WITHSCORES") == bulk("a", "0")
+    assert redis("ZUNION", 2, "x", "y", "WITHSCORES") == array("a", "0")
+    assert redis("ZUNION", 1, "x", "WEIGHTS", 0, "WITHSCORES") == array("a", "0")
 
 
 @pytest.mark.parametrize(("limit", "count"), [([], 2), (["LIMIT", "1"], 1), (["LIMIT", "0"], 2)])
@@ -58,7 +58,7 @@ def test_the_size_of_an_intersection_is_counted_up_to_a_limit(redis, limit, coun
 def test_the_result_is_stored(redis, request_words, stored, event):
     told = events(redis)
     assert redis(*request_words.split()) == b":%d\r\n" % (len(stored.split()) // 2)
-    assert scores(redis, "d") == bulk(*stored.split())
+    assert scores(redis, "d") == array(*stored.split())
     assert told == [(event, b"d")]
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.miniredis.commands.test_sorted_sets import bulk, events, filled, scores
+from tests.miniredis.commands.rig import array, events, filled, scores
 from tests.miniredis.engine_fixtures import Redis
 
 FIVE = [1, "a", 2, "b", 3, "c", 4, "d", 5, "e"]
@@ -29,7 +29,7 @@ FIVE = [1, "a", 2, "b", 3, "c", 4, "d", 5, "e"]
     ],
 )
 def test_a_range_is_read(request_words, found):
-    assert filled(*FIVE)(*request_words.split()) == bulk(*found)
+    assert filled(*FIVE)(*request_words.split()) == array(*found)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +44,7 @@ def test_a_range_is_read(request_words, found):
     ],
 )
 def test_a_range_of_members_is_read(request_words, found):
-    assert filled(*(word for member in "abcde" for word in (0, member)))(*request_words.split()) == bulk(*found)
+    assert filled(*(word for member in "abcde" for word in (0, member)))(*request_words.split()) == array(*found)
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def test_a_wrong_range_says_why_even_where_there_is_no_key(request_words, error)
 
 def test_a_bound_of_nothing_is_zero():
     """zslParseRange uses strtod, which reads an empty text as 0."""
-    assert filled(0, "a", 1, "b")("ZRANGEBYSCORE", "z", "", "(1") == bulk("a")
+    assert filled(0, "a", 1, "b")("ZRANGEBYSCORE", "z", "", "(1") == array("a")
 
 
 def test_counts_follow_the_same_bounds():
@@ -92,7 +92,7 @@ def test_a_range_is_removed(request_words, event, left):
     redis = filled(*FIVE)
     told = events(redis)
     assert redis(*request_words.split()) == b":%d\r\n" % (5 - len(left))
-    assert redis("ZRANGE", "z", 0, -1) == bulk(*left)
+    assert redis("ZRANGE", "z", 0, -1) == array(*left)
     assert told == [(event, b"z")]
 
 
@@ -108,6 +108,6 @@ def test_a_range_is_stored_and_an_empty_one_leaves_nothing():
     redis("SET", "d", "x")
     told = events(redis)
     assert redis("ZRANGESTORE", "d", "z", 1, 2) == b":2\r\n"
-    assert scores(redis, "d") == bulk("b", "2", "c", "3")
+    assert scores(redis, "d") == array("b", "2", "c", "3")
     assert redis("ZRANGESTORE", "d", "z", 8, 9) == b":0\r\n"
     assert (told, redis("EXISTS", "d")) == ([("zrangestore", b"d"), ("del", b"d")], b":0\r\n")

@@ -2,36 +2,8 @@
 
 import pytest
 
+from tests.miniredis.commands.rig import array, events, filled
 from tests.miniredis.engine_fixtures import Redis
-
-
-def bulk(*words: str) -> bytes:
-    return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word.encode()) for word in words)
-
-
-def filled(*pairs: str | int | float, key: str = "z", **settings) -> Redis:
-    redis = Redis(**settings)
-    redis("ZADD", key, *pairs)
-    redis.written.clear()
-    return redis
-
-
-def scores(redis: Redis, key: str = "z") -> bytes:
-    return redis("ZRANGE", key, 0, -1, "WITHSCORES")
-
-
-def events(redis: Redis) -> list[tuple[str, bytes]]:
-    """Return a list that collects the engine's keyspace events from now on, as (event, key)."""
-    told: list[tuple[str, bytes]] = []
-
-    def notify(event: str, key: bytes, database: int) -> None:
-        if event not in ("keymiss", "new"):
-            told.append((event, key))
-
-    redis.engine.notifying = True
-    redis.engine.notify = notify
-    return told
-
 
 # -- adding -------------------------------------------------------------------------------------------------------
 
@@ -159,13 +131,13 @@ def test_random_members_are_different_ones_or_repeated():
     picked = redis("ZRANDMEMBER", "z", 2).split(b"\r\n")[2::2]
     assert len(set(picked)) == 2 and set(picked) < {b"a", b"b", b"c"}
     assert redis("ZRANDMEMBER", "z", -10).startswith(b"*10\r\n")
-    assert redis("ZRANDMEMBER", "z", 5, "WITHSCORES") == bulk("a", "1", "b", "2", "c", "3")
+    assert redis("ZRANDMEMBER", "z", 5, "WITHSCORES") == array("a", "1", "b", "2", "c", "3")
     assert (redis("ZRANDMEMBER", "none"), redis("ZRANDMEMBER", "none", 1)) == (b"$-1\r\n", b"*0\r\n")
 
 
 def test_a_small_set_is_scanned_whole_whatever_the_cursor():
     redis = filled(1, "apple", 2.5, "pear", 3, "plum")
-    assert redis("ZSCAN", "z", 0, "MATCH", "p*", "COUNT", 1) == b"*2\r\n$1\r\n0\r\n" + bulk("pear", "2.5", "plum", "3")
+    assert redis("ZSCAN", "z", 0, "MATCH", "p*", "COUNT", 1) == b"*2\r\n$1\r\n0\r\n" + array("pear", "2.5", "plum", "3")
 
 
 def test_a_scan_of_a_large_set_returns_every_member_that_stays():
@@ -188,9 +160,9 @@ def test_a_scan_of_a_large_set_returns_every_member_that_stays():
 def test_pops_take_from_either_end_until_nothing_is_left():
     redis = filled(1, "a", 2, "b", 3, "c", 4, "d")
     told = events(redis)
-    assert redis("ZPOPMIN", "z") == bulk("a", "1")
-    assert redis("ZPOPMAX", "z", 2) == bulk("d", "4", "c", "3")
-    assert redis("ZPOPMAX", "z", 9) == bulk("b", "2")
+    assert redis("ZPOPMIN", "z") == array("a", "1")
+    assert redis("ZPOPMAX", "z", 2) == array("d", "4", "c", "3")
+    assert redis("ZPOPMAX", "z", 9) == array("b", "2")
     assert redis("ZPOPMAX", "z", 9) == b"*0\r\n"
     assert told == [("zpopmin", b"z"), ("zpopmax", b"z"), ("zpopmax", b"z"), ("del", b"z")]
 

@@ -1,8 +1,7 @@
 """Where the policies of Redis 8.2 differ from it on purpose.  tests/oracles/generators/streams_8.py compares the rest."""
 
 from miniredis.commands.stream_deleting import LOGGED_IDS_MAX
-from tests.miniredis.commands.test_log_of_8 import data_of
-from tests.miniredis.commands.test_stream_log import replayed
+from tests.miniredis.commands.rig import data_of, replayed
 from tests.miniredis.engine_fixtures import Redis
 
 

@@ -5,36 +5,10 @@ from random import Random
 
 import pytest
 
-from miniredis.command import find
 from miniredis.keyspace.sizes import size_of
+from tests.miniredis.commands.rig import groups_of, replayed
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 from tests.oracles.generators import streams
-
-
-def replayed(redis, into=None):
-    """Return a server, by default a new one, that has loaded the log of `redis`."""
-    again = into or Redis()
-    again.advance((redis.clock.us - again.clock.us) // 1000)
-    again.engine.loading = True
-    for unit in redis.written:
-        for _, request in unit:
-            again.engine.call(again.client, find(request, again.engine.commands), request)
-    again.engine.loading = False
-    return again
-
-
-def groups_of(redis, key):
-    """Return the groups at `key`, without the times at which their consumers were seen."""
-    stream = redis.client.database.values[key]
-    return {
-        group.name: (
-            group.last_id,
-            group.entries_read,
-            sorted(group.consumers),
-            {entry_id: (one.consumer.name, one.at_ms, one.count) for entry_id, one in group.pending.items()},
-        )
-        for group in getattr(stream, "groups", {}).values()
-    }
 
 
 def test_every_delivery_of_an_entry_is_counted():

@@ -3,7 +3,7 @@
 import pytest
 
 from miniredis.commands.stream_reading import RETRY_MIN_MS
-from tests.miniredis.commands.test_stream_log import groups_of, replayed
+from tests.miniredis.commands.rig import groups_of, replayed
 from tests.miniredis.engine_fixtures import NOTHING, Redis
 
 

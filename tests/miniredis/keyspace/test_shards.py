@@ -14,14 +14,8 @@ from miniredis.keyspace.shards import SPLIT_KEYS
 from miniredis.keyspace.sizes import size_of
 from miniredis.rdb.snapshots import snapshot
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.rdb.test_snapshots import contents, loaded
-
-LINES = (
-    *["SET {} 1", "SET {} 2 PX 40", "MSET {} 3 {} 4", "INCR {}", "RPUSH {} a", "XADD {} * a b"] * 5,
-    *["GET {}", "TYPE {}", "PTTL {}", "DEL {}", "LPOP {}", "PERSIST {}", "PEXPIRE {} 90", "RENAME {} {}"] * 2,
-    *["MOVE {} 1", "SWAPDB 0 1", "OBJECT IDLETIME {}", "DBSIZE", "DEBUG DIGEST", "INFO keyspace"],
-    *["CONFIG SET maxmemory 1gb", "CONFIG SET maxmemory 0"],
-)
+from tests.miniredis.keyspace.rig import LINES
+from tests.miniredis.rdb.keyspaces import contents, loaded
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from miniredis.rdb.snapshots import snapshot
 from miniredis.values.hashes import Hash
 from tests.effort import THOROUGH
 from tests.miniredis.engine_fixtures import Redis
-from tests.miniredis.rdb.test_snapshots import loaded
+from tests.miniredis.rdb.keyspaces import loaded
 
 LIMIT = 2**30
 

@@ -12,29 +12,14 @@ from miniredis.process.host import ShutdownOptions
 from simulation.disk import Struck
 from tests.miniredis.engine_fixtures import make_settings
 from tests.miniredis.persistence.persistent_engine import new_disk, started
+from tests.miniredis.persistence.rig import DEFAULT, YES, start, stop, value_at_a_start
 
-DEFAULT = ""
-YES = "--appendonly yes"
 NO = "--appendonly no"
 MANIFEST = "appendonlydir/appendonly.aof.manifest"
 
 
-async def start(disk, arguments=DEFAULT):
-    """Kill the server that uses `disk`, if there is one, and start another."""
-    disk.crash()
-    return await started(disk, arguments=arguments)
-
-
-def stop(server, save=None):
-    assert server.persistence.prepare_stop(ShutdownOptions(save=save))
-
-
 def files(disk):
     return {name: content for name, content in disk.image(lambda _: True).items() if content is not None}
-
-
-async def value_at_a_start(disk, arguments=DEFAULT):
-    return (await start(disk, arguments)).ask("GET k")
 
 
 async def disk_with_a_log_of_redis():

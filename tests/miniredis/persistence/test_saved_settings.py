@@ -5,7 +5,7 @@ from contextlib import nullcontext
 import pytest
 
 from tests.miniredis.persistence.persistent_engine import as_arguments, new_disk, rewrite_config, started
-from tests.miniredis.persistence.test_pairing import YES, start, stop, value_at_a_start
+from tests.miniredis.persistence.rig import YES, start, stop, value_at_a_start
 
 
 @pytest.fixture

@@ -4,9 +4,10 @@ from collections.abc import Iterable
 from typing import Any
 
 from miniredis.rdb.reader import Entry, Event, RdbReader
+from miniredis.rdb.snapshots import Loading
 from miniredis.rdb.values import make_hash, make_list, make_set, make_sorted_set
 from miniredis.rdb.writer import Encoding, Keyspace, aux_fields, write
-from tests.miniredis.engine_fixtures import make_settings
+from tests.miniredis.engine_fixtures import Redis, make_settings
 
 LIMITS = make_settings()
 FAR = 4_000_000_000_123  # ms since 1970
@@ -96,3 +97,19 @@ def shape(value: Any) -> Any:
     if hasattr(value, "items"):
         return type(value).__name__, value.encoding, dict(value)
     return type(value).__name__, value.encoding, list(value)
+
+
+def loaded(data: bytes, *, into: Redis | None = None, **options: Any) -> tuple[Redis, Loading]:
+    redis = into or Redis()
+    loading = Loading(redis.engine, reader(data, size=len(data), databases=16), **options)
+    for _ in loading.steps():
+        pass
+    return redis, loading
+
+
+def contents(redis: Redis) -> dict[tuple[int, bytes], Any]:
+    return {
+        (database.index, key): (shape(value), at_ms)
+        for database in redis.engine.databases
+        for key, value, at_ms in database.items()
+    }

@@ -8,7 +8,7 @@ from miniredis.rdb.snapshots import snapshot
 from miniredis.rdb.strings import string
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.persistence.persistent_engine import killed_and_started, new_disk, started
-from tests.miniredis.rdb.test_snapshots import loaded
+from tests.miniredis.rdb.keyspaces import loaded
 from tests.oracles.files_of_7_4 import SNAPSHOT, contents, fill
 
 

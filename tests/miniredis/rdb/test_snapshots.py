@@ -7,7 +7,7 @@ from miniredis.rdb.reader import RdbReader
 from miniredis.rdb.snapshots import Loading, snapshot
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.rdb import old_encodings as old
-from tests.miniredis.rdb.keyspaces import everything, reader, saved, shape
+from tests.miniredis.rdb.keyspaces import contents, everything, loaded, reader, saved
 
 
 def filled(**settings: Any) -> Redis:
@@ -18,22 +18,6 @@ def filled(**settings: Any) -> Redis:
             if at_ms is not None:
                 redis.engine.databases[index].set_expiry(key, at_ms)
     return redis
-
-
-def loaded(data: bytes, *, into: Redis | None = None, **options: Any) -> tuple[Redis, Loading]:
-    redis = into or Redis()
-    loading = Loading(redis.engine, reader(data, size=len(data), databases=16), **options)
-    for _ in loading.steps():
-        pass
-    return redis, loading
-
-
-def contents(redis: Redis) -> dict[tuple[int, bytes], Any]:
-    return {
-        (database.index, key): (shape(value), at_ms)
-        for database in redis.engine.databases
-        for key, value, at_ms in database.items()
-    }
 
 
 class MemoryFile:

@@ -6,7 +6,7 @@ import pytest
 
 from miniredis.errors import OUTPUT_LIMIT
 from tests.miniredis.replication.harness import Harness
-from tests.miniredis.replication.test_replica import commands
+from tests.miniredis.replication.rig import commands
 
 
 def in_state(harness, state):

@@ -4,45 +4,19 @@ import asyncio
 
 import pytest
 
-from chaos.lost_disk import replace_disk
 from chaos.redis.host import PORT
 from miniredis.replication.origin import Origin
 from tests.miniredis.replication.cluster import simulated
+from tests.miniredis.replication.rig import (
+    LOG,
+    SNAPSHOTS,
+    files_of,
+    pair_with_a_key,
+    refusal_by,
+    restart,
+    restart_empty,
+)
 from tests.waiting import eventually
-
-LOG = "appendonly yes"
-SNAPSHOTS = "save 3600 1\nappendonly no"
-CACHE = "appendonly no"
-
-
-async def pair_with_a_key(cluster, *lines):
-    master, replica = await cluster.pair(*lines)
-    await master("SET k v")
-    await replica.catches_up_with(master)
-    return master, replica
-
-
-def files_of(node):
-    return node.disk.image(lambda change: True)
-
-
-async def restart(node, files=None):
-    """Kill a server, and start it again.  With `files`, it finds those beside its settings."""
-    node.world.kill(node.name)
-    if files is not None:
-        settings = node.disk.read("redis.conf")
-        replace_disk(node.world, node.name)
-        node.disk = node.world.host(node.name).disk
-        node.disk.restore(files | {"redis.conf": settings})
-    await node.start()
-
-
-async def restart_empty(node):
-    await restart(node, files={})
-
-
-async def refusal_by(replica):
-    await eventually(lambda: replica.replication.replica.refusal)
 
 
 @pytest.mark.parametrize("keeping", [LOG, SNAPSHOTS])

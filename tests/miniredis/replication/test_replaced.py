@@ -10,34 +10,22 @@ from miniredis.process.data_folder import DataFolder
 from miniredis.replication.origin import Origin
 from tests.miniredis.cluster.stories import formed
 from tests.miniredis.replication.cluster import simulated
-from tests.miniredis.replication.test_origin import (
+from tests.miniredis.replication.rig import (
     CACHE,
+    LARGEST,
     LOG,
+    REPLACED,
     SNAPSHOTS,
     files_of,
+    fill,
+    keys_in,
     pair_with_a_key,
     refusal_by,
+    replaced_files,
     restart,
     restart_empty,
 )
 from tests.waiting import eventually
-
-REPLACED, LARGEST = "dump.rdb.replaced", "dump.rdb.replaced-largest"
-
-
-def replaced_files(node):
-    return sorted(name for name in node.disk.listdir(".") if "replaced" in name)
-
-
-async def keys_in(cluster, node, name=REPLACED):
-    """Return the keys that a new server finds if it starts from a file of `node`."""
-    reader = await cluster.node(f"reader-of-{name}", SNAPSHOTS)
-    await restart(reader, {"dump.rdb": node.disk.read(name)})
-    return sorted(await reader("KEYS *"))
-
-
-async def fill(node, count, *options, value="v"):
-    await node("PING", *(("SET", f"key:{number}", value, *options) for number in range(count)))
 
 
 async def migrate(cluster, replica, name, keys):

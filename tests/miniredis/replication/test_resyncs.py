@@ -4,7 +4,7 @@ import pytest
 
 from miniredis.replication.connected_replica import SNAPSHOT_CHUNK_BYTES
 from tests.miniredis.replication.harness import A, Harness, events
-from tests.miniredis.replication.test_replica import commands
+from tests.miniredis.replication.rig import commands
 
 BACKLOG = 100
 

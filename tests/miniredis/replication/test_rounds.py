@@ -11,7 +11,7 @@ from miniredis.replication.history import NO_ID, History
 from miniredis.replication.roles import MASTERDOWN, OWN_KEYS_PER_TICK, READONLY
 from tests.miniredis.replication.cluster import simulated
 from tests.miniredis.replication.harness import A, B, Harness
-from tests.miniredis.replication.test_replica import commands
+from tests.miniredis.replication.rig import commands
 from tests.waiting import eventually
 
 

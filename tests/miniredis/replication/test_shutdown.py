@@ -7,7 +7,7 @@ import pytest
 from chaos.redis.wire import as_bytes
 from serving.program import StopRefused
 from tests.miniredis.replication.cluster import simulated
-from tests.miniredis.replication.test_link import loading
+from tests.miniredis.replication.rig import loading
 
 FAILED = "ERR Errors trying to SHUTDOWN. Check logs."
 GIVES_UP = "The shutdown gives up on replica"

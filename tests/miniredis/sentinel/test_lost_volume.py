@@ -6,8 +6,7 @@ from chaos.redis.host import PORT
 from chaos.redis_ha.simulated import configured_sentinel
 from durable.replace_file import replace_file
 from tests.miniredis.replication.cluster import simulated
-from tests.miniredis.replication.test_origin import LOG, restart_empty
-from tests.miniredis.replication.test_replaced import fill, keys_in, replaced_files
+from tests.miniredis.replication.rig import LOG, fill, keys_in, replaced_files, restart_empty
 from tests.waiting import eventually
 
 SENTINEL_CONF = f"""

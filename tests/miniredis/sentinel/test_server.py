@@ -12,7 +12,7 @@ from miniredis.sentinel.server import MEGABYTE, Server
 from serving.background import Background
 from serving.program import StartError
 from serving.readers import read_redis_conf
-from tests.contracts.test_ready import LISTEN_S, listen_slowly
+from tests.contracts.rig import LISTEN_S, listen_slowly
 from tests.miniredis.replication.cluster import simulated
 from tests.waiting import eventually
 

@@ -10,13 +10,10 @@ from ratelimit.config.rules_file import read_rules
 from ratelimit.matching.callers import Request
 from ratelimit.matching.paths import Where
 from ratelimit.matching.prefix_index import PrefixIndex
+from tests.ratelimit.matching.rig import counting_matches
 
 RULE = '[[rules]]\nname = "r{0}"\nwho = "ip"\nlimit = "9 per hour"\npath = "/api/{0}/**"\n'
 ROUTE = '[[rules.routes]]\npath = "/api/99/{0}/**"\ncost = 2\n'
-
-
-def counting_matches():
-    return patch.object(Where, "matches", autospec=True, side_effect=Where.matches)
 
 
 @pytest.mark.heavy

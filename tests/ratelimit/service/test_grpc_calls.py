@@ -17,7 +17,7 @@ from packaging.requirements import Requirement
 
 from mini_infra import PARTS
 from ratelimit.service.envoy import METHOD
-from tests.ratelimit.test_server import live_service
+from tests.ratelimit.rig import live_service
 
 RULES = '[[rules]]\nname = "all"\nlimit = "2 per hour"\n'
 HEAD = {":method": "POST", ":scheme": "http", ":authority": "limiter", ":path": METHOD}

@@ -10,15 +10,7 @@ from ratelimit import Ask, CostTooHigh, Decision, Limit, MemoryStore
 from ratelimit.algorithms import ALGORITHMS
 from ratelimit.limit import DAY_MS
 from ratelimit.stores.shards import TRIES_MAX
-from tests.ratelimit.traces import START_MS
-
-
-class Time:
-    def __init__(self) -> None:
-        self.ms = START_MS
-
-    def __call__(self) -> int:
-        return self.ms
+from tests.ratelimit.stores.rig import Time
 
 
 @pytest.fixture

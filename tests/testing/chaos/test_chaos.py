@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from cli.chaos import chaos as command
 from mini_infra.testing import Redis, ServerError
 from mini_infra.testing.chaos.chaos import Chaos, Inconclusive
-from tests.testing.test_server import pytest_in
+from tests.testing.rig import pytest_in
 
 
 def script(port, text):

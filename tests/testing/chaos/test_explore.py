@@ -17,7 +17,7 @@ from cli.chaos import chaos as command
 from docs.examples.chaos import conftest, test_payments
 from mini_infra.testing.chaos.chaos import Inconclusive
 from mini_infra.testing.chaos.exploring.harness import TIMING
-from tests.testing.test_server import pytest_in
+from tests.testing.rig import pytest_in
 
 ledger = conftest.ledger
 postgres_url = pytest.fixture(conftest.postgres_url.__wrapped__, scope="module")

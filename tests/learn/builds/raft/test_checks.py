@@ -13,7 +13,7 @@ from tests.learn.builds.raft import other_raft
 from tests.learn.builds.raft.bugs import CLASSIC, FURTHER, OTHER, Bug
 from tests.learn.builds.raft.in_process import first_failure, raft_in
 from tests.learn.builds.raft.other_raft import Choices
-from tests.project.test_layers import ROOT
+from tests.project.rig import ROOT
 
 LATE_APPEND = CLASSIC[2]
 

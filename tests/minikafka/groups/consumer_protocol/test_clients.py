@@ -1,15 +1,13 @@
 """librdkafka with group.protocol=consumer, and our tools, against a broker in its own process."""
 
-import json
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 
 import pytest
-from click.testing import CliRunner
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from cli.kafka import kafka as command
+from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.kafka import Kafka, mini_kafka_cluster
 
@@ -75,26 +73,21 @@ def create(kafka: Kafka, topic: str, partitions: int, *values: bytes) -> None:
     assert producer.flush(30) == 0
 
 
-def mini(kafka: Kafka, *words: str):
-    result = CliRunner().invoke(command, [*words, "--bootstrap-server", kafka.bootstrap, "--json"])
-    assert result.exit_code == 0, result.output
-    return json.loads(result.stdout)
-
-
 def test_members_share_a_topic_and_tools_show_them(kafka: Kafka):
+    mini = Terminal(f"kafka {{}} --bootstrap-server {kafka.bootstrap}")
     create(kafka, "shared", 4, b"a", b"b", b"c", b"d")
     with Readers(kafka, "sharing") as readers:
         first = readers.add("shared")
         readers.poll_until(lambda: len(readers.values) == 4)
         readers.add("shared")
         readers.poll_until(lambda: readers.counts() == [2, 2])
-        assert {"group": "sharing", "state": "Stable", "type": "consumer"} in mini(kafka, "groups", "list")
-        assert [row["partitions"] for row in mini(kafka, "groups", "describe", "sharing", "--members")] == [2, 2]
-        [shown] = [each for each in mini(kafka, "status")["groups"] if each["name"] == "sharing"]
+        assert {"group": "sharing", "state": "Stable", "type": "consumer"} in mini.json("groups list")
+        assert [row["partitions"] for row in mini.json("groups describe sharing --members")] == [2, 2]
+        [shown] = [each for each in mini.json("status")["groups"] if each["name"] == "sharing"]
         assert (shown["type"], shown["state"], shown["members"]) == ("consumer", "Stable", 2)
         readers.stop(first)
         readers.poll_until(lambda: readers.counts() == [4])
-        assert [row["lag"] for row in mini(kafka, "groups", "describe", "sharing")] == [0] * 4
+        assert [row["lag"] for row in mini.json("groups describe sharing")] == [0] * 4
         assert (sorted(readers.values), readers.errors) == ([b"a", b"b", b"c", b"d"], [])
 
 

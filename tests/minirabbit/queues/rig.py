@@ -14,6 +14,8 @@ from minirabbit.queues.timers import Timers
 from minirabbit.store.no_log import NoLog
 from minirabbit.versions import DEFAULT_VERSION
 
+SAFE = {"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once"}
+
 
 class Properties:
     """What a queue asks of the properties of a message."""
