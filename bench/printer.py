@@ -9,15 +9,13 @@ import textwrap
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import groupby
-from operator import truediv
-from statistics import median
 from typing import Any
 
 from bench.machine import facts
 from bench.runner import Samples
 
 MINI = "mini"
-BY_ROUND = "Each round has its own ratio, and their median is shown."
+RATIOS = "A ratio is the quotient of two medians."
 WORDS = {"rates": "rate", "cpu": "CPU", "us": "µs", "mb": "MB"}
 """How a report spells the words in the name of a figure, such as `cpu_us`."""
 
@@ -62,18 +60,19 @@ def value(measured: Measured, name: str, figure: str) -> float | None:
     return measured[name].median(figure) if name in measured else None
 
 
-def median_ratio(dividends: Iterable[float], divisors: Iterable[float]) -> float:
-    """Divide the figures of each round, and return the median of these ratios."""
-    return float(median(map(truediv, dividends, divisors, strict=False)))
+def quotient(dividend: float | None, divisor: float | None) -> float | None:
+    """Return the ratio of two medians, or None if one is missing or the divisor is zero.
 
-
-def ratio(measured: Measured, figure: str, other: str, by_round: bool = False) -> float | None:
-    """Return our median divided by that of `other`, or None if one is missing.  See BY_ROUND for `by_round`."""
-    ours = value(measured, MINI, figure)
-    theirs = value(measured, other, figure)
-    if ours is None or not theirs:
+    A table shows both medians, so a reader can check the ratio.  The median of each round's own ratio would not match them.
+    """
+    if dividend is None or not divisor:
         return None
-    return median_ratio(measured[MINI].of(figure), measured[other].of(figure)) if by_round else ours / theirs
+    return dividend / divisor
+
+
+def ratio(measured: Measured, figure: str, other: str) -> float | None:
+    """Return our median divided by that of `other`, or None if one is missing."""
+    return quotient(value(measured, MINI, figure), value(measured, other, figure))
 
 
 def medians(measured: Measured, figure: str, label: str = "") -> Line:
@@ -81,9 +80,9 @@ def medians(measured: Measured, figure: str, label: str = "") -> Line:
     return {f"{name} {label}".strip(): samples.median(figure) for name, samples in measured.items()}
 
 
-def compared(measured: Measured, figure: str, *others: str, by_round: bool = False) -> Line:
+def compared(measured: Measured, figure: str, *others: str) -> Line:
     """Return a cell for each server, and one for our ratio to each of `others`."""
-    ratios = {other: ratio(measured, figure, other, by_round) for other in others}
+    ratios = {other: ratio(measured, figure, other) for other in others}
     return medians(measured, figure) | {f"{MINI} / {other}": each and f"{each:.2f}" for other, each in ratios.items()}
 
 

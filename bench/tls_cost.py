@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from bench.machine import facts
-from bench.printer import BY_ROUND, Line, heading, listed, median_ratio, table
+from bench.printer import RATIOS, Line, heading, listed, quotient, table
 from bench.runner import Note, Samples, turns
 
 
@@ -44,12 +44,12 @@ def lines(results: Results) -> list[str]:
     """Return the whole report."""
     rows: dict[str, Line] = {}
     for (title, name), samples in results.figures.items():
-        multiple = median_ratio(samples.of("tls_us"), samples.of("plain_us"))
+        multiple = quotient(samples.median("tls_us"), samples.median("plain_us"))
         line = rows.setdefault(title, {})
         line[f"{name} plain"] = samples.median("plain_us")
         line[f"{name} TLS"] = samples.median("tls_us")
-        line[f"{name} TLS / plain"] = f"{multiple:.2f}"
-    caption = f"The broker's CPU µs for a message, without TLS and with it. {BY_ROUND}"
+        line[f"{name} TLS / plain"] = multiple and f"{multiple:.2f}"
+    caption = f"The broker's CPU µs for a message, without TLS and with it. {RATIOS}"
     return [*heading(results.method, results.absent), *table(caption, rows)]
 
 

@@ -41,7 +41,7 @@ from bench.kafka.servers import (
 )
 from bench.kafka.warm_up import COLD, DROPPED, WARM, becomes_steady
 from bench.machine import facts, with_cpu
-from bench.printer import Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
+from bench.printer import RATIOS, Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
 from bench.runner import Note, Samples, may_be_absent, turns
 from chaos.kafka.real_clients import confluent
 from tooling.processes.child import ChildError
@@ -474,7 +474,7 @@ def lines(results: Results) -> list[str]:
     measured_keys = {key for key, _ in results.figures}
     if any(row.key in measured_keys and not row.is_synced for row in ROWS):
         method += f" {NOT_SYNCED}"
-    out = heading(method, results.absent, results.faults)
+    out = heading(f"{method} {RATIOS}", results.absent, results.faults)
     for brokers in BROKERS:
         rates, others, throttled = {}, dict[str, Line](), dict[str, Line]()
         compacted: dict[str, Line] = {}

@@ -15,7 +15,7 @@ import uvloop
 
 from bench.kv.load import KEYS, VALUE, Load, versions_seen
 from bench.machine import resident_mb, with_cpu
-from bench.printer import BY_ROUND, MINI, Line, Measured, compared, heading, paragraph, table
+from bench.printer import MINI, RATIOS, Line, Measured, compared, heading, paragraph, table
 from bench.redis.rows import redis_benchmark
 from bench.runner import Note, collect
 from bench.with_and_without import cost_lines
@@ -57,7 +57,7 @@ def _lines(found: Mapping[str, Measured], *rivals: str) -> dict[str, Line]:
     """Return a line for each row and each field of Figure."""
     figures = {"per_second": "a second", "per_cpu_second": "a CPU-second"}
     return {
-        f"{title}, {text}": compared(measured, figure, *rivals, by_round=True)
+        f"{title}, {text}": compared(measured, figure, *rivals)
         for title, measured in found.items()
         for figure, text in figures.items()
     }
@@ -98,7 +98,7 @@ def cost_of_syncing(rounds: int, seconds: float, note: Note) -> list[str]:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="mini-kv-")))
             rows[title] = stack.enter_context(_node_and_miniredis(folder, always_syncs))
         found = collect(rounds, rows, {name: name for name in (MINI, "miniredis")}, measure, note)
-    method = f"Medians of {rounds} interleaved rounds of {requests:,} SETs of {len(VALUE)} bytes. {BY_ROUND}"
+    method = f"Medians of {rounds} interleaved rounds of {requests:,} SETs of {len(VALUE)} bytes. {RATIOS}"
     lines = cost_lines(found, "cpu_us", "CPU µs") | cost_lines(found, "rates", "a second")
     return heading(method) + table("SETs of one node with N=1, by how often it syncs.", lines)
 
@@ -198,9 +198,7 @@ def start(folder: Path, keys: int, note: Note, rounds: int = 1) -> Iterator[str]
 
 def run(rounds: int, seconds: float, keys: int, note: Note) -> list[str]:
     """Measure everything, and return the lines to print.  Raises ChildError or PeerMissing."""
-    out = heading(
-        f"Medians of {rounds} interleaved rounds of {seconds:g} s; values have {len(VALUE)} bytes. {BY_ROUND}"
-    )
+    out = heading(f"Medians of {rounds} interleaved rounds of {seconds:g} s; values have {len(VALUE)} bytes. {RATIOS}")
     with tempfile.TemporaryDirectory(prefix="mini-kv-") as name:
         folder = Path(name)
         out += [*one_node(folder, rounds, seconds, note), *five_nodes(folder, rounds, seconds, note)]

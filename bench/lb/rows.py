@@ -23,7 +23,7 @@ import uvloop
 
 from bench.lb import crowd, full_cache
 from bench.machine import with_cpu
-from bench.printer import BY_ROUND, MINI, Line, compared, heading, median_ratio, medians, paragraph, table
+from bench.printer import MINI, RATIOS, Line, compared, heading, medians, paragraph, quotient, table
 from bench.runner import Note, collect
 from bench.with_and_without import cost_lines
 from chaos.lb.wire import read_body, read_head
@@ -222,7 +222,7 @@ def run(wanted: Sequence[str], rounds: int, seconds: int, note: Note) -> Iterato
         folder = Path(name)
         with _origin(folder) as backends:
             yield from heading(
-                f"Medians of {rounds} interleaved rounds of {seconds} s, with {CONNECTIONS} connections. {BY_ROUND}"
+                f"Medians of {rounds} interleaved rounds of {seconds} s, with {CONNECTIONS} connections. {RATIOS}"
             )
             rows = [ROWS[each] for each in wanted if each in ROWS]
             found = {row.title: _compare(folder, row, backends, rounds, seconds, note) for row in rows}
@@ -262,7 +262,7 @@ def cost_of_tls(rounds: int, seconds: int, note: Note) -> list[str]:
             return {"cpu_us": 1e6 * (cpu_s - handshakes_s) / count, "handshake_us": 1e6 * handshakes_s / CONNECTIONS}
 
         found = collect(rounds, rows, {name: name for name in proxies[plain]}, measure, note)
-    method = f"Medians of {rounds} interleaved rounds of {seconds} s, with {CONNECTIONS} connections. {BY_ROUND}"
+    method = f"Medians of {rounds} interleaved rounds of {seconds} s, with {CONNECTIONS} connections. {RATIOS}"
     lines = cost_lines(found, "cpu_us", "CPU µs") | {"a handshake, CPU µs": medians(found["with TLS"], "handshake_us")}
     return heading(method) + table("The proxy's CPU time for a request of a browser, and for a handshake.", lines)
 
@@ -336,7 +336,7 @@ def _compare(folder: Path, row: Row, backends: Sequence[int], rounds: int, secon
     with _proxies(folder, row, backends, CACHES if row is HITS else CONTESTANTS) as proxies:
         measured = collect(rounds, {row.title: row}, proxies, measure, note)[row.title]
     others = ["nginx", "tuned nginx"] if row is HITS else ["haproxy", "plain haproxy", "closing haproxy"]
-    return compared(measured, "rates", *others, by_round=True)
+    return compared(measured, "rates", *others)
 
 
 def _with_a_slow_backend(folder: Path, backends: Sequence[int], rounds: int, seconds: int, note: Note) -> list[str]:
@@ -356,7 +356,7 @@ def _with_a_slow_backend(folder: Path, backends: Sequence[int], rounds: int, sec
     found: dict[str, Line] = {
         algorithm: {
             "requests/s": each.median("rates"),
-            "/ round_robin": median_ratio(each.of("rates"), measured["round_robin"].of("rates")),
+            "/ round_robin": quotient(each.median("rates"), measured["round_robin"].median("rates")),
             "p99 in ms": each.median("p99_ms"),
         }
         for algorithm, each in measured.items()

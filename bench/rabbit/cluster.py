@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench.machine import cpu_seconds, peak_mb, with_cpu
-from bench.printer import MINI, Aim, by_server, compared, heading, judged, medians, table
+from bench.printer import MINI, RATIOS, Aim, by_server, compared, heading, judged, medians, table
 from bench.rabbit.load import Preparing, binary, drive, version_at
 from bench.rabbit.rows import KEPT, QUORUM, REAL, Broker, baseline, fill, start_seconds
 from bench.runner import Note, collect, may_be_absent
@@ -167,7 +167,7 @@ def run(size: Size, names: Sequence[str], note: Note = lambda _: None) -> list[s
         f"prefetch of 100, and acknowledges each of {size.drained:,} messages."
     )
     return [
-        *heading(method + version, absent),
+        *heading(f"{method}{version} {RATIOS}", absent),
         *table("Messages a second with one quorum queue, and the CPU time of all nodes together for each.", rates),
         *table("The cores that three idle nodes use together.", idle),
         *table("Transient messages fill the backlog to its limit. Then a follower is killed and started.", backlogs),

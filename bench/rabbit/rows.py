@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from bench.machine import facts, resident_mb, with_cpu
-from bench.printer import MINI, Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
+from bench.printer import MINI, RATIOS, Aim, Line, by_figure, compared, heading, judged, listed, medians, of_row, table
 from bench.rabbit.load import Measured, Preparing, binary, drive, through_pika, version_at
 from bench.runner import Note, Samples, may_be_absent, turns
 from tooling.processes.child import Child, ChildError, our_program
@@ -345,8 +345,11 @@ def lines(results: Results) -> list[str]:
     method = (
         f"Medians of {size.rounds} interleaved rounds after a warm-up, of {size.seconds:g} s a row.{results.version}"
     )
+    measured_keys = {key for key, _ in results.figures}
+    if any(row.kind == "drained" and row.key in measured_keys for row in ROWS):
+        method += f" A long queue has {size.drained:,} messages."
     return [
-        *heading(f"{method} A long queue has {size.drained:,} messages.", results.absent, results.faults),
+        *heading(f"{method} {RATIOS}", results.absent, results.faults),
         *table("Messages a second, and the broker's CPU time for each.", rates),
         *table("Times and memory.", others),
     ]

@@ -25,7 +25,7 @@ from itertools import product
 from typing import Any
 
 from bench.machine import facts
-from bench.printer import MINI, Aim, Line, compared, heading, judged, medians, paragraph, table
+from bench.printer import MINI, RATIOS, Aim, Line, compared, heading, judged, medians, paragraph, table
 from bench.runner import Note, Samples, may_be_absent, turns
 from serving.installing import install_command
 from tooling.processes import redis
@@ -319,7 +319,8 @@ def keep(results: Results, section: str, contestant: Contestant, figures: dict[s
 def lines(results: Results) -> list[str]:
     """Return the whole report."""
     versions = ", ".join(f"{name} {version}" for name, version in results.versions.items())
-    out = heading(f"Medians of {results.size.rounds} interleaved rounds. Libraries: {versions}.", results.absent)
+    method = f"Medians of {results.size.rounds} interleaved rounds. {RATIOS} Libraries: {versions}."
+    out = heading(method, results.absent)
     out += in_process(results, "one key", 2.0) + in_process(results, "many keys", 2.5)
     out += over_redis(results, "redis-server") + over_redis(results, "miniredis")
     return out + attack(results) + middleware(results)

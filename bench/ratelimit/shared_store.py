@@ -3,7 +3,7 @@
 The caller blocks.  The limit is so high that no hit is denied, so both stores do the same work.
 """
 
-from bench.printer import BY_ROUND, Line, heading, table
+from bench.printer import RATIOS, Line, heading, table
 from bench.ratelimit.rows import IN_PROCESS, OVER_REDIS_SYNC, Size, measure
 from bench.runner import Note, collect
 from bench.with_and_without import cost_lines
@@ -33,7 +33,7 @@ def run(size: Size, note: Note) -> list[str]:
     """Measure, and return the report.  Raises PeerMissing, ChildError, and RuntimeError if a library fails."""
     missing = [each.library for each in IN_PROCESS if each.algorithm in ALGORITHMS and not each.there]
     absent = {library: f"not installed: {install_command(library)}" for library in missing}
-    out = heading(f"Medians of {size.rounds} interleaved rounds of {size.redis_hits:,} hits. {BY_ROUND}", absent)
+    out = heading(f"Medians of {size.rounds} interleaved rounds of {size.redis_hits:,} hits. {RATIOS}", absent)
     with redis_server("--appendonly", "no") as server:
         for algorithm in ALGORITHMS:
             lines = _lines(algorithm, f"redis://127.0.0.1:{server.port}", size, note)

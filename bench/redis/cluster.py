@@ -5,10 +5,11 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from bench.machine import with_cpu
-from bench.printer import Aim, compared, heading, judged, medians, table
+from bench.printer import compared, heading, medians, table
 from bench.redis.replication import REAL, SERVERS, TURNS, Start
 from bench.redis.rows import CLIENTS, redis_benchmark
 from bench.runner import Note, collect
+from bench.with_and_without import kept_line
 from tooling.processes.child import free_port
 from tooling.processes.peer import Peer
 from tooling.processes.redis_cluster import HOST, form, until_agreed
@@ -59,7 +60,7 @@ def cost_of_cluster_mode(start: Start, row: Row, requests: int) -> dict[str, flo
             measure(peers, ("SET", 16), KEYS)
         turns = [[measure(peers, row, requests // TURNS)["cpu_us"] for peers in ([single], node)] for _ in range(TURNS)]
     single_us, node_us = map(sum, zip(*turns, strict=True))
-    return {"kept": single_us / node_us if node_us else 1}
+    return {"without_us": single_us / TURNS, "with_us": node_us / TURNS}
 
 
 def run(rounds: int, requests: int, note: Note) -> list[str]:
@@ -70,14 +71,15 @@ def run(rounds: int, requests: int, note: Note) -> list[str]:
         for peers in clusters.values():
             measure(peers, ("SET", 16), KEYS)
         rates = collect(rounds, ROWS, clusters, partial(measure, requests=requests), note)
-    aim = Aim("kept", KEPT_MIN, at_least=True)
-    kept = {title: compared(measured, "kept") | judged(measured, aim) for title, measured in costs.items()}
+    kept = {title: kept_line(measured, KEPT_MIN) for title, measured in costs.items()}
     beside = {
         title: compared(measured, "rate", REAL) | {f"{name} µs": us for name, us in medians(measured, "cpu_us").items()}
         for title, measured in rates.items()
     }
     out = heading(f"Medians of {rounds} interleaved rounds of redis-benchmark with {CLIENTS} clients.")
-    out += table("The share of a single server's requests for each CPU-second that a node with all slots keeps.", kept)
+    out += table(
+        "One server's CPU time without cluster mode and with it, and the share of its rate that it keeps.", kept
+    )
     out += table(
         f"--cluster with {MASTERS} masters: requests a second, and the CPU time of all masters for each.", beside
     )

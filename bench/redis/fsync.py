@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from functools import partial
 
 from bench.machine import with_cpu
-from bench.printer import BY_ROUND, Aim, compared, heading, judged, medians, table
+from bench.printer import RATIOS, Aim, compared, heading, judged, medians, table
 from bench.redis.replication import REAL, SERVERS
 from bench.redis.rows import CLIENTS, redis_benchmark
 from bench.runner import Note, collect
@@ -40,13 +40,11 @@ def run(rounds: int, requests_each: int, note: Note) -> list[str]:
     beside_everysec = {}
     for title, measured in found.items():
         synced = {name: measured[name] for name in SERVERS}
-        beside_redis[title] = (
-            compared(synced, "rates", REAL, by_round=True) | medians(synced, "cpu_us", "µs") | judged(synced, AIM)
-        )
+        beside_redis[title] = compared(synced, "rates", REAL) | medians(synced, "cpu_us", "µs") | judged(synced, AIM)
         ours = {name: measured[name] for name in (FAST, "mini")}
-        beside_everysec[title] = compared(ours, "rates", FAST, by_round=True)
+        beside_everysec[title] = compared(ours, "rates", FAST)
     return (
-        heading(f"Medians of {rounds} interleaved rounds of redis-benchmark. {BY_ROUND}")
+        heading(f"Medians of {rounds} interleaved rounds of redis-benchmark. {RATIOS}")
         + table("-P 1, persistence always: requests a second, and the CPU time for each.", beside_redis)
         + table(
             "The price of the default: miniredis with everysec, and with always. Requests a second.", beside_everysec

@@ -12,6 +12,7 @@ from redis import Redis
 from bench.printer import MINI, Aim, compared, heading, judged, table
 from bench.redis.rows import BENCHMARK_DEADLINE_S, CLIENTS, Test, measure
 from bench.runner import Note, collect
+from bench.with_and_without import kept_line
 from tooling.processes.child import ChildError
 from tooling.processes.peer import Peer
 from tooling.processes.redis import mini_redis, redis_server
@@ -70,7 +71,7 @@ def cost_of_a_replica(start: Start, depth: int, requests: int) -> dict[str, floa
         count = max(requests * (5 if depth > 1 else 1) // TURNS, CLIENTS * depth)
         turns = [[measure(peer, Test("SET"), depth, count)[1] for peer in (alone, master)] for _ in range(TURNS)]
     alone_us, feeding_us = map(sum, zip(*turns, strict=True))
-    return {"kept": alone_us / feeding_us if feeding_us else 1}
+    return {"without_us": alone_us / TURNS, "with_us": feeding_us / TURNS}
 
 
 def longest_wait_until_loaded(peer: Peer) -> float:
@@ -134,14 +135,13 @@ def run(rounds: int, requests: int, keys: int, note: Note) -> list[str]:
     """Measure both servers, and return the report."""
     depths = {f"-P {depth}": depth for depth in KEPT_MIN}
     costs = collect(rounds, depths, SERVERS, partial(cost_of_a_replica, requests=requests), note)
-    kept = {
-        title: compared(measured, "kept") | judged(measured, Aim("kept", KEPT_MIN[depths[title]], at_least=True))
-        for title, measured in costs.items()
-    }
+    kept = {title: kept_line(measured, KEPT_MIN[depths[title]]) for title, measured in costs.items()}
     kinds = {f"{keys:,} short keys.": False, f"One sorted set of {keys:,} members.": True}
     copies = collect(rounds, kinds, SERVERS, lambda start, as_members: copy_and_start(start, keys, as_members), note)
     out = heading(f"Medians of {rounds} interleaved rounds.")
-    out += table("The share of its SETs for each CPU-second that a master keeps with one replica.", kept)
+    out += table(
+        "A master's CPU time for a SET without a replica and with one, and the share of its rate that it keeps.", kept
+    )
     for caption, measured in copies.items():
         times = {
             title: compared(measured, figure, REAL) | judged(measured, Aim(figure, TIMES_MAX, against=REAL))

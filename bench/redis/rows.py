@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.machine import facts, memory_mb, resident_mb, with_cpu
-from bench.printer import MINI, Aim, compared, heading, judged, medians, of_row, table
+from bench.printer import MINI, RATIOS, Aim, compared, heading, judged, medians, of_row, table
 from bench.redis import jobs as redis_jobs
 from bench.redis import streams as redis_streams
 from bench.runner import Note, Samples, may_be_absent, turns
@@ -297,7 +297,8 @@ def aim(depth: int, test: str) -> tuple[str, float]:
 def lines(results: Results) -> list[str]:
     """Return the whole report."""
     load = f" of redis-benchmark with {CLIENTS} clients. With -P 1, redis-benchmark itself can be the limit"
-    out = heading(f"Medians of {results.rounds} interleaved rounds{load if results.figures else ''}.", results.absent)
+    method = f"Medians of {results.rounds} interleaved rounds{load if results.figures else ''}. {RATIOS}"
+    out = heading(method, results.absent)
     for persistence, depth in product(("off", "everysec"), (1, 16)):
         out += rates(results, persistence, depth)
     return out + redis_jobs.lines(results.jobs) + loads(results) + stream_memory(results)

@@ -12,7 +12,7 @@ from itertools import count
 from typing import Any, NamedTuple
 
 from bench.machine import facts, with_cpu
-from bench.printer import Line, compared, heading, medians, table
+from bench.printer import Line, compared, heading, medians, quotient, table
 from bench.redis.connection import Connection
 from bench.redis.replication import REAL, SERVERS, TURNS, Start
 from bench.redis.rows import ALLKEYS_LRU, EVERYSEC, Size
@@ -126,7 +126,7 @@ def filled(start: Start, setting: Setting) -> Iterator[Client]:
 
 
 def measure(start: Start, setting: Setting, pipelines: int) -> dict[str, float]:
-    """Return each load's operations for a CPU-second with `setting`, and how many times the CPU time `setting` takes."""
+    """Return each load's operations for a CPU-second with `setting` and without it."""
     figures = {}
     with filled(start, Setting()) as without, filled(start, setting) as with_setting:
         for load in LOADS:
@@ -138,7 +138,7 @@ def measure(start: Start, setting: Setting, pipelines: int) -> dict[str, float]:
                 without_us += without.cpu_us(load, pipelines)
                 with_us += with_setting.cpu_us(load, pipelines)
             figures[f"{load.__name__}_rates"] = 1e6 * TURNS / with_us
-            figures[f"{load.__name__}_times"] = with_us / without_us
+            figures[f"{load.__name__}_rates_without"] = 1e6 * TURNS / without_us
     return figures
 
 
@@ -162,9 +162,14 @@ def lines(results: Results) -> list[str]:
     for load, caption in LOADS.items():
         found: dict[str, Line] = {}
         for title, measured in results.figures.items():
-            found[title] = compared(measured, f"{load.__name__}_rates", REAL)
-            found[title] |= medians(measured, f"{load.__name__}_times", "cost")
-        out += table(f"{caption} for each CPU-second, and the cost of the setting.", found)
+            with_it = f"{load.__name__}_rates"
+            without = f"{with_it}_without"
+            found[title] = compared(measured, with_it, REAL) | medians(measured, without, "without")
+            for name, samples in measured.items():
+                found[title][f"{name} cost"] = quotient(samples.median(without), samples.median(with_it))
+        out += table(
+            f"{caption} for each CPU-second. The cost is the rate without the setting, divided by that with it.", found
+        )
     return out
 
 

@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from statistics import mean
 
-from bench.printer import MINI, Aim, Line, Measured, compared, heading, judged, table
+from bench.printer import MINI, RATIOS, Aim, Line, Measured, compared, heading, judged, table
 from bench.runner import Note, Samples, collect, may_be_absent
 from bench.slow_disk.arrivals import poisson_arrivals
 from bench.slow_disk.servers import CONNECTIONS, SERVERS, Writes
@@ -178,7 +178,7 @@ def report(results: Results, plan: Plan) -> list[str]:
     method = (
         f"Medians of {plan.rounds} interleaved rounds of about {plan.seconds:g} s, with values of {plan.value_bytes:,} "
         f"bytes: {pairs}.{''.join(results.versions.values())} Each server has one node, and syncs a write before it "
-        "acknowledges it. The slow disk is a delay before each fsync, and not a real device."
+        f"acknowledges it. The slow disk is a delay before each fsync, and not a real device. {RATIOS}"
     )
     lines = heading(method, results.absent, results.faults)
     for delay_ms in plan.delays_ms:

@@ -41,12 +41,10 @@ def test_a_table_has_medians_and_ratios_and_leaves_out_what_is_empty():
     assert table("Nothing.", {"DEL": {"mini": None}}) == []
 
 
-def test_a_ratio_can_be_taken_in_each_round():
+def test_a_ratio_is_the_quotient_of_the_two_medians_beside_it():
+    """The median of the three rounds' own ratios would be 0.50."""
     measured = {"mini": Samples(rates=[1, 4, 6]), "real": Samples(rates=[2, 8, 3])}
-    assert [compared(measured, "rates", "real", by_round=each)["mini / real"] for each in (False, True)] == [
-        "1.33",
-        "0.50",
-    ]
+    assert compared(measured, "rates", "real") == {"mini": 4, "real": 3, "mini / real": "1.33"}
 
 
 def test_a_report_begins_with_the_method_the_machine_and_what_went_wrong():

@@ -138,4 +138,4 @@ def test_the_command_prints_a_table_for_each_load(monkeypatch, tmp_path):
     assert result.exit_code == 0, result.output
     assert result.output.count("| a password") == 4
     assert result.output.count("| maxmemory, evicting") == 3
-    assert "set_new_times" in file.read_text()
+    assert "set_new_rates_without" in file.read_text()

@@ -9,16 +9,26 @@ from bench.lb import rows as lb
 from bench.ratelimit import rows as ratelimit
 from bench.ratelimit import shared_store
 from bench.runner import Samples
-from bench.with_and_without import cost_lines
+from bench.with_and_without import cost_lines, kept_line
 from tests.bench.rig import cells
 
 
-def test_the_cost_of_a_setting_is_the_median_of_each_rounds_ratio():
+def test_the_cost_of_a_setting_is_the_quotient_of_the_two_medians():
     found = {"off": {"mini": Samples(cpu_us=[1.0, 2.0, 10.0])}, "on": {"mini": Samples(cpu_us=[3.0, 8.0, 10.0])}}
     assert cost_lines(found, "cpu_us", "µs") == {
         "off, µs": {"mini": 2.0},
         "on, µs": {"mini": 8.0},
-        "with / without, µs": {"mini": 3.0},
+        "with / without, µs": {"mini": 4.0},
+    }
+
+
+def test_the_share_that_a_server_keeps_is_the_quotient_of_the_two_medians():
+    measured = {"mini": Samples(without_us=[1.0, 2.0, 10.0], with_us=[3.0, 8.0, 10.0])}
+    assert kept_line(measured, 0.3) == {
+        "mini µs without": 2.0,
+        "mini µs with": 8.0,
+        "mini keeps": 0.25,
+        "aim": "kept >=0.3 SHORT",
     }
 
 
