@@ -94,11 +94,19 @@ def bench(no_aims: bool = False) -> None:
     "--quick", is_flag=True, help="Send a fifth of the requests.  The figures are rough.  It takes 4 to 10 minutes."
 )
 @click.option("--rounds", type=COUNT, help="How often each server is measured (3).")
+@click.option("--rows", default="", help="Of the rates, only these: get,set,xadd ..., and with a pipeline get-16 ...")
+@click.option("--persistence", default="", help="Of the rates, only those with this append-only file: off or everysec.")
 @click.option("--only-jobs", is_flag=True, help="Measure only the scripts of job queues and rate limiters.")
 @click.option("--settings", is_flag=True, help="Measure instead what maxmemory, a password and other settings cost.")
 @json_option
 def redis(
-    quick: bool, rounds: int | None, json_file: Path | None, only_jobs: bool = False, settings: bool = False
+    quick: bool,
+    rounds: int | None,
+    json_file: Path | None,
+    rows: str = "",
+    persistence: str = "",
+    only_jobs: bool = False,
+    settings: bool = False,
 ) -> None:
     """Measure miniredis, redis-server, fakeredis and a baseline: throughput, CPU, scripts, bulk load and memory."""
     from bench.redis import rows as benchmark
@@ -107,12 +115,16 @@ def redis(
     size = replace(size, rounds=rounds, load_rounds=rounds) if rounds else size
     if settings and only_jobs:
         raise click.UsageError("--settings and --only-jobs are different reports; choose one")
+    if (rows or persistence) and (settings or only_jobs):
+        raise click.UsageError("--rows and --persistence go with neither --settings nor --only-jobs")
     if settings:
         from bench.redis import settings as costs
 
         show_and_save(costs, costs.run(size, note), json_file)
     else:
-        show_and_save(benchmark, benchmark.run(size, note, only_jobs), json_file)
+        chosen = named(rows, benchmark.ROWS, "--rows")
+        kinds = named(persistence, {name: name for name in benchmark.PERSISTENCE}, "--persistence")
+        show_and_save(benchmark, benchmark.run(size, note, only_jobs, chosen, kinds), json_file)
 
 
 @bench.command("redis-commands", context_settings={"show_default": True})
@@ -303,7 +315,9 @@ def measure_brokers(
 @bench.command()
 @click.option("--quick", is_flag=True, help="Run one short round.  The figures are rough.  It takes 3 to 8 minutes.")
 @click.option("--rounds", type=COUNT, help="How often each is measured (3).")
-@click.option("--sections", "--rows", default="", help=ONLY + "one key,many keys,redis-server,attack,idempotency ...")
+@click.option(
+    "--sections", "--rows", default="", help=ONLY + "one key,many keys,redis-server,redis-server blocking,attack ..."
+)
 @click.option("--settings", is_flag=True, help="Measure only what it costs each library to count in Redis.")
 @json_option
 def ratelimit(quick: bool, rounds: int | None, sections: str, json_file: Path | None, settings: bool = False) -> None:

@@ -246,7 +246,7 @@ def measure(job: str, contestant: Contestant, **numbers: Any) -> dict[str, float
 
 
 def run(size: Size, note: Note, wanted: Sequence[str] = ()) -> Results:
-    """Measure all sections, or those whose names begin with one of `wanted`."""
+    """Measure all sections, or those whose names begin with one of `wanted`.  A name's comma is left out there."""
     results = Results(size)
     for package in ("limits", "throttled-py", "pyrate-limiter", "redis", "hiredis"):
         try:
@@ -261,7 +261,7 @@ def run(size: Size, note: Note, wanted: Sequence[str] = ()) -> Results:
         rows = {
             f"{section}: {contestant.library} {contestant.algorithm} ({job['job']})": (section, contestant, job)
             for section, contestant, job in jobs(size, servers)
-            if not wanted or section.startswith(tuple(wanted))
+            if not wanted or section.replace(",", "").startswith(tuple(wanted))
         }
         for _, title, _ in turns(size.rounds, {title: title for title in rows}, ["a new child"], note):
             section, contestant, job = rows[title]

@@ -11,10 +11,10 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
-from itertools import product
+from itertools import pairwise, product
 from pathlib import Path
 from typing import Any
 
@@ -94,17 +94,28 @@ TESTS = (
     Test("INCR"),
     Test("LPUSH"),
     Test("RPOP", keeps_data=True),
-    Test("SADD"),
+    Test("SADD"),  # it repeats one member, so it changes nothing and adds nothing to the append-only file
     Test("HSET"),
-    Test("ZADD"),
-    Test("MSET", share=0.3, pipelined_only=True),
+    Test("ZADD"),  # it repeats one member too
+    Test("MSET", share=0.3, pipelined_only=True),  # it sets one key ten times
     Test("LRANGE_100", share=0.2, pipelined_only=True, command=("LRANGE", "mylist", "0", "99"), before=(HUNDRED,)),
 )
 
 XADD = Test("XADD", command=("XADD", "events", "*", "sensor", "1234", "value", "19.8"))
+# XRANGE always reads the same entries.  That is miniredis's best case, because it has their block in its cache.
 XRANGE = Test("XRANGE_100", share=0.2, keeps_data=True, command=("XRANGE", "events", "-", "+", "COUNT", "100"))
 CONSUME = Test("XREADGROUP+XACK")  # each of the two counts as a request
 STREAM_TESTS = (XADD, XRANGE, CONSUME)
+
+Row = tuple[int, Test]
+"""The depth of the pipeline, and a test."""
+ROWS: dict[str, Row] = {
+    **{test.name.lower(): (1, test) for test in TESTS + STREAM_TESTS if not test.pipelined_only},
+    **{f"{test.name.lower()}-16": (16, test) for test in TESTS},
+}
+"""The rows by their names for --rows."""
+ALL_ROWS = tuple(ROWS.values())
+PERSISTENCE = ("off", "everysec")
 
 
 @dataclass
@@ -163,15 +174,33 @@ QUICK = Size(rounds=3, requests=20_000, load_rounds=1)
 FULL = Size()
 
 
-def run(size: Size, note: Note = lambda _: None, only_jobs: bool = False) -> Results:
-    """Measure everything, or only the jobs.  Raises PeerMissing when redis-benchmark is not installed."""
+def with_their_data(chosen: Collection[Row]) -> list[Row]:
+    """Return the chosen rows in their usual order.  If a row reads the data of the row before it, that one is added."""
+    needed = {before for before, (depth, test) in pairwise(ALL_ROWS) if test.keeps_data and (depth, test) in chosen}
+    return [row for row in ALL_ROWS if row in chosen or row in needed]
+
+
+def run(
+    size: Size,
+    note: Note = lambda _: None,
+    only_jobs: bool = False,
+    rows: Collection[Row] = ALL_ROWS,
+    persistence: Collection[str] = PERSISTENCE,
+) -> Results:
+    """Measure everything, or only the jobs.  Raises PeerMissing when redis-benchmark is not installed.
+
+    `rows` and `persistence` choose among the rates.
+    """
     redis.tool("redis-benchmark"), redis.tool("redis-cli")
     results = Results(size.rounds, size.keys)
     measure_jobs(results, (REAL, OURS), size, note)
     if only_jobs:
         return results
-    measure_rates(results, "off", OFF, (REAL, OURS, BASELINE, FAKE), size, note)
-    measure_rates(results, "everysec", EVERYSEC, (REAL, OURS), size, note)
+    rows = with_their_data(rows)
+    if "off" in persistence:
+        measure_rates(results, "off", OFF, (REAL, OURS, BASELINE, FAKE), size, note, rows)
+    if "everysec" in persistence:
+        measure_rates(results, "everysec", EVERYSEC, (REAL, OURS), size, note, rows)
     measure_loads(results, (REAL, OURS, BASELINE), size, note)
     measure_stream_memory(results, (REAL, OURS), size, note)
     return results
@@ -194,9 +223,9 @@ def measure_rates(
     contestants: tuple[Contestant, ...],
     size: Size,
     note: Note,
+    rows: Sequence[Row] = ALL_ROWS,
 ) -> None:
-    """Measure every test at both depths on each server in turn, in all rounds.  The other servers stay up and wait."""
-    rows = [(1, test) for test in TESTS + STREAM_TESTS if not test.pipelined_only] + [(16, test) for test in TESTS]
+    """Measure each row on each server in turn, in all rounds.  The other servers stay up and wait."""
     titles = {f"persistence {persistence}, -P {depth}, {test.name}": (depth, test) for depth, test in rows}
     with ExitStack() as running:
         fleet = []
@@ -299,7 +328,7 @@ def lines(results: Results) -> list[str]:
     load = f" of redis-benchmark with {CLIENTS} clients. With -P 1, redis-benchmark itself can be the limit"
     method = f"Medians of {results.rounds} interleaved rounds{load if results.figures else ''}. {RATIOS}"
     out = heading(method, results.absent)
-    for persistence, depth in product(("off", "everysec"), (1, 16)):
+    for persistence, depth in product(PERSISTENCE, (1, 16)):
         out += rates(results, persistence, depth)
     return out + redis_jobs.lines(results.jobs) + loads(results) + stream_memory(results)
 

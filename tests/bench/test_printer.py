@@ -76,6 +76,13 @@ def test_over_redis_a_limiter_is_compared_with_the_same_algorithm_and_the_same_k
     assert found["one at a time: sliding_window_log"] == ["300", "200", "1.50"]
 
 
+def test_over_redis_one_kind_of_caller_can_be_chosen(monkeypatch):
+    monkeypatch.setattr(ratelimit, "started", lambda *_: "redis://127.0.0.1:1")
+    monkeypatch.setattr(ratelimit, "measure", lambda **_: {"rate": 1.0})
+    results = ratelimit.run(ratelimit.QUICK, print, ["one", "redis-server 64"])
+    assert {section for section, _, _ in results.rates} == {"one key", "redis-server, 64 callers"}
+
+
 def test_a_report_without_aims_is_the_one_that_never_had_any():
     judged = {
         "GET": {"mini": 3.0, "aim": "rate >=5 SHORT", "ratio": "0.71"},

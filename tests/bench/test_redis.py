@@ -102,6 +102,42 @@ def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypa
     ] * 2
 
 
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("--rows get-16,set --persistence off", ["off, -P 1, SET", "off, -P 16, GET"]),
+        ("--rows rpop-16 --persistence everysec", ["everysec, -P 16, LPUSH", "everysec, -P 16, RPOP"]),
+        ("--rows set", ["off, -P 1, SET", "everysec, -P 1, SET"]),
+    ],
+)
+def test_only_the_chosen_rates_are_measured_and_those_that_make_their_data(monkeypatch, options, expected):
+    measured = []
+
+    def measure_rates(results, persistence, directives, contestants, size, note, rows):
+        measured.extend(f"{persistence}, -P {depth}, {test.name}" for depth, test in rows)
+
+    monkeypatch.setattr(redis.redis, "tool", str)
+    monkeypatch.setattr(redis, "measure_rates", measure_rates)
+    for part in ("measure_jobs", "measure_loads", "measure_stream_memory"):
+        monkeypatch.setattr(redis, part, lambda *_: None)
+    result = CliRunner().invoke(main, ["bench", "redis", *options.split()])
+    assert (result.exit_code, measured) == (0, expected)
+
+
+@pytest.mark.parametrize(
+    ("options", "complaint"),
+    [
+        ("--rows mset", "mset; there are ping_mbulk, get, set"),
+        ("--persistence always", "always; there are off, everysec"),
+        ("--rows set --only-jobs", "go with neither"),
+    ],
+)
+def test_a_choice_of_rates_that_cannot_be_measured_is_refused(options, complaint):
+    result = CliRunner().invoke(main, ["bench", "redis", *options.split()])
+    assert result.exit_code == 2
+    assert complaint in result.output
+
+
 @pytest.mark.slow
 def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(jobs, "JOBS", {title: job._replace(repeats=2) for title, job in jobs.JOBS.items()})
