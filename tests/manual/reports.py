@@ -1,10 +1,11 @@
 """Regenerates the published reports.  `make reports` runs this, and docs/benchmarks/README.md says how.
 
     <!-- report: COMMAND -->
-    what the command has printed, and the version of mini
+    the command that was run, what it has printed, and the version of mini
     <!-- end of report -->
 
-Each report is written as soon as it is complete.  One that has this version already is skipped, so a run can be resumed.
+Each report is written as soon as it is complete.  One that has this version and this command already is skipped,
+so a run can be resumed.  To change a report's command, edit only the comment.
 """
 
 import re
@@ -46,13 +47,23 @@ def output_of(command: str) -> str:
     return output
 
 
+def title_of(command: str) -> str:
+    """Return the first line of a report."""
+    return f"`{command}` prints:"
+
+
+def is_due(report: re.Match[str]) -> bool:
+    """Return whether a report comes from another version, or from another command than its comment names."""
+    return STAMP not in report["body"] or not report["body"].startswith(title_of(report["command"]))
+
+
 def publish(page: Path, command: str, output: str) -> None:
     """Replace one report.  The page is read only now, because it may have been edited during the measurement."""
     text = page.read_text()
     (report,) = (each for each in REPORT.finditer(text) if each["command"] == command)
     before = text[: report.start("body")]
     after = text[report.end("body") :]
-    page.write_text(f"{before}{output.strip()}\n\n{STAMP}\n{after}")
+    page.write_text(f"{before}{title_of(command)}\n\n{output.strip()}\n\n{STAMP}\n{after}")
 
 
 @click.command()
@@ -61,7 +72,7 @@ def publish(page: Path, command: str, output: str) -> None:
 def main(pages: tuple[Path, ...], again: bool) -> None:
     """Regenerate the reports of PAGES, or of all pages."""
     reports = [(page, report) for page in pages or PAGES for report in REPORT.finditer(page.read_text())]
-    due = [(page, report["command"]) for page, report in reports if again or STAMP not in report["body"]]
+    due = [(page, report["command"]) for page, report in reports if again or is_due(report)]
     click.echo(f"Reports to regenerate with mini {VERSION}: {len(due)} of {len(reports)}.")
 
     failures = []

@@ -47,7 +47,7 @@ def test_a_failed_report_stays_and_the_next_one_gets_its_machine_and_version(tmp
 
     result = CliRunner().invoke(reports.main, [str(page)])
 
-    assert page.read_text() == block(bad) + block(good, text_of([*complete, "", STAMP]))
+    assert page.read_text() == block(bad) + block(good, text_of([f"`{good}` prints:", "", *complete, "", STAMP]))
     assert "Machine: " in page.read_text()
     assert (result.exit_code, result.output.splitlines()[-1]) == (1, f"  {bad}: {reason}")
 
@@ -68,6 +68,16 @@ def test_an_interrupted_run_resumes_unless_all_is_asked_for_again(tmp_path, monk
     assert CliRunner().invoke(reports.main, [str(page)]).exit_code == 1
     assert CliRunner().invoke(reports.main, [str(page), *options]).exit_code == 0
     assert commands == ["a", "b", *second_run]
+
+
+def test_a_report_of_this_version_is_due_again_if_its_command_has_changed(tmp_path, monkeypatch):
+    monkeypatch.setattr(reports, "output_of", lambda command: f"The output of {command}.")
+    page = tmp_path / "page.md"
+    page.write_text(block("a --rounds 5", f"`a` prints:\n\nThe output of a.\n\n{STAMP}\n"))
+    assert CliRunner().invoke(reports.main, [str(page)]).exit_code == 0
+    assert page.read_text() == block(
+        "a --rounds 5", f"`a --rounds 5` prints:\n\nThe output of a --rounds 5.\n\n{STAMP}\n"
+    )
 
 
 def test_each_published_report_names_its_version_and_a_python_that_mini_supports():
