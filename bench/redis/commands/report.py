@@ -17,7 +17,7 @@ from bench.redis.commands.sweep import CHEAPEST, OTHER, Results
 from bench.redis.replication import REAL
 from bench.runner import Samples
 
-WORST = 5  # cells in each table of the worst
+WORST = 3  # cells in each table of the worst
 BOUNDS = (0.05, 0.1, 0.25, 0.5, 1)  # of the distribution
 DAILY_AIM = Aim("rates", 0.25, at_least=True, against=REAL)
 AIM = Aim("rates", 0.1, at_least=True, against=REAL)
