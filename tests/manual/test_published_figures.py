@@ -1,4 +1,6 @@
-"""The README's figures are those of the reports in docs/benchmarks, rounded to two digits.
+"""The published figures agree with each other.
+
+A ratio is the quotient of its two figures.  The README's figures are those of the reports, rounded to two digits.
 
 After `make reports`, a failure here shows the figures that the README needs.
 """
@@ -10,19 +12,88 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 TABLE = re.compile(r"((?:^[^|\n].*\n)+)\n((?:^\|.*\n)+)", re.M)
-SECTION = (ROOT / "README.md").read_text().partition("\n## Performance\n")[2].partition("\n## ")[0]
+README = ROOT / "README.md"
+PAGES = [README, *sorted(ROOT.glob("docs/benchmarks/*.md"))]
+LIBRARIES = ("limits", "throttled-py", "pyrate-limiter")
+SECTION = README.read_text().partition("\n## Performance\n")[2].partition("\n## ")[0]
+
+
+def numbers_of(table):
+    """Return the cells of a table that are numbers, as text, by row and column."""
+    head, _, *body = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines())
+    found = {}
+    for title, *cells in body:
+        plain = zip(head[1:], (cell.replace(",", "") for cell in cells), strict=True)
+        found[title] = {column: cell for column, cell in plain if re.fullmatch(r"[\d.]+", cell)}
+    return found
+
+
+def figures_of_a_ratio(column, row, table):
+    """Return the dividend and the divisor of a cell, or None if its column has no ratios."""
+    if column == "mini / fastest":
+        return row["mini"], max((row[name] for name in LIBRARIES if name in row), key=float)
+    if column == "/ round_robin":
+        return row["requests/s"], table["round_robin"]["requests/s"]
+    if column == "speed" and "cells" not in row:  # the speed of several cells is a mean
+        return row["redis-server µs"], row["mini µs"]
+    if "/ " in column:
+        dividend, divisor = column.split(" / ")
+        return row[dividend], row[divisor]
+    return None
+
+
+def before_rounding(number):
+    """Return the least and the greatest value that are printed as this text."""
+    error = 0.5 / 10 ** len(number.partition(".")[2])
+    return float(number) - error, float(number) + error
+
+
+def is_quotient(ratio, dividend, divisor):
+    """Return whether three printed numbers agree, within their rounding."""
+    least_ratio, greatest_ratio = before_rounding(ratio)
+    least_dividend, greatest_dividend = before_rounding(dividend)
+    least_divisor, greatest_divisor = before_rounding(divisor)
+    return least_ratio * least_divisor <= greatest_dividend and least_dividend <= greatest_ratio * greatest_divisor
+
+
+def wrong_ratios(text):
+    """Return a line for each ratio in the tables of a page that is not the quotient of its figures."""
+    wrong = []
+    for table in map(numbers_of, re.findall(r"(?:^\|.*\n)+", text, re.M)):
+        for title, row in table.items():
+            for column, ratio in row.items():
+                figures = figures_of_a_ratio(column, row, table)
+                if figures and not is_quotient(ratio, *figures):
+                    wrong.append(f"{title}: {' / '.join(figures)} is not {ratio}")
+    return wrong
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_each_ratio_is_the_quotient_of_its_two_figures(page):
+    assert wrong_ratios(page.read_text()) == []
+
+
+@pytest.mark.parametrize(
+    ("columns", "figures", "right", "wrong"),
+    [
+        ("mini | haproxy | mini / haproxy", "9,989 | 8,412", "1.19", "1.18"),
+        ("mini | kafka | mini / kafka", "1,430 | 155", "9.25", "9.27"),
+        ("mini | limits | throttled-py | mini / fastest", "7,821 | 950 | 7,535", "1.04", "8.23"),
+        ("redis-server µs | mini µs | speed", "31.5 | 1,309", "0.024", "0.025"),
+        ("requests/s | / round_robin", "512", "1.00", "1.01"),
+    ],
+)
+def test_a_ratio_may_differ_only_by_rounding(columns, figures, right, wrong):
+    table = f"| | {columns} |\n| --- |\n| round_robin | {figures} | {{}} |\n"
+    assert wrong_ratios(table.format(right)) == []
+    assert len(wrong_ratios(table.format(wrong))) == 1
 
 
 def rows(page, caption):
     """Return the numbers by row and column of the page's table whose caption has these words."""
     text = re.sub(r"<!--.*?-->", "", (ROOT / "docs/benchmarks" / page).read_text())
     (table,) = (table for its_caption, table in TABLE.findall(text) if caption in " ".join(its_caption.split()))
-    head, _, *body = ([cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines())
-    found = {}
-    for title, *cells in body:
-        plain = zip(head[1:], (cell.replace(",", "") for cell in cells), strict=True)
-        found[title] = {column: float(cell) for column, cell in plain if re.fullmatch(r"[\d.]+", cell)}
-    return found
+    return {title: {column: float(cell) for column, cell in row.items()} for title, row in numbers_of(table).items()}
 
 
 def pair(page, caption, title, original):
@@ -90,3 +161,9 @@ def test_the_text_has_the_rates_of_the_originals_defaults_and_our_worst_cases():
     commands = max(each["mini µs"] / each["redis-server µs"] for each in cells.values())
     expected = rounded([redis, kafka, pipelines, jobs, balancer, commands])
     assert re.findall(r"\*\*([\d,.]+)\*\*", SECTION) == expected
+
+
+def test_the_limits_have_the_memory_of_miniredis():
+    ours, original = pair("redis.md", "redis-cli --pipe", "private memory, MB", "redis-server")
+    times = {2: "two", 3: "three", 4: "four"}[round(ours / original)]
+    assert f"about {times} times Redis's memory" in README.read_text()
