@@ -43,7 +43,7 @@ export function draw() {
       wire([FROM_X + RADIUS, from.yOf(node)], [TO_X - RADIUS, to.yOf(target)], `link ${style}`));
   };
   return [
-    caption(16, 18, FROM_X, "The commands of mini.toml"),
+    caption(16, 18, FROM_X, "The services of mini.toml"),
     caption(TO_X - 16, 18, WIDTH - TO_X, "Their links lead to"),
     own().map((node) => linksOf(node).map((link) => line(node, link))),
     from.drawn,
