@@ -40,7 +40,7 @@ SYNC_EVERY_US = 1_000_000
 class Log:
     """Appends commands to the log in three steps: `append` queues them, `flush` writes them, and `sync` makes them durable.
 
-    The owner calls `flush` once per turn.  Under `always` it then calls `sync`.  Under `everysec` it calls `sync_if_due`
+    The server calls `flush` once per turn.  Under `always` it then calls `sync`.  Under `everysec` it calls `sync_if_due`
     several times a second.
     """
 

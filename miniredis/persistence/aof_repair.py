@@ -4,7 +4,7 @@ Read aof.py first.  If a write fails, the clients of that turn get no reply.  Th
 in memory, so the bytes stay queued.
 
 A log is *incomplete* after a failed fsync, and when it has just been switched on.  Only a *rewrite* repairs that: it
-writes all data from memory to a new file (rewriting.py).  Until then, `durable_offset` stands still.
+writes all data from memory to a new file (log_owner.py).  Until then, `durable_offset` stands still.
 
     state              is_open   incomplete   error   what follows
     off                no        no           None

@@ -1,6 +1,6 @@
 """The child process that writes a snapshot or the base of a new log into a temporary file.
 
-Only one child runs at a time, because each may need as much memory again as the data.  saving.py and rewriting.py share
+Only one child runs at a time, because each may need as much memory again as the data.  saving.py and log_owner.py share
 it, and snapshotter.py explains how it gets its copy of the data.
 """
 
