@@ -18,7 +18,7 @@ from chaos.redis.wire import Client, ReplyError, as_bytes, encode
 from miniredis.engine import Engine
 from miniredis.keyspace.eviction import Eviction
 from miniredis.persistence.aof_folder import LogFolder
-from miniredis.persistence.rewriting import Rewriter
+from miniredis.persistence.log_owner import LogOwner
 from miniredis.persistence.snapshotter import StepSnapshotter
 from miniredis.replication.replica import Replica
 from miniredis.replication.roles import Replication
@@ -648,7 +648,7 @@ PLANTED_BUGS = {
     "FOLDERS": ("log", Change(LogFolder.warn_of_orphans, "if self._orphans:", "if False:")),
     "POWER": ("upgrade of a single file", Change(LogFolder._make_durable, "manifest.files", "manifest.increments")),
     "FAIRNESS": ("wide publish", Change(Session._postpone, "self.connection is None", "True")),
-    "FULL_DISK": ("log", Change(Rewriter.can_free_room, "self.short_of_room", "False")),
+    "FULL_DISK": ("log", Change(LogOwner.can_free_room, "self.short_of_room", "False")),
     "MEMORY_LIMIT": ("noeviction", Change(Eviction.make_room, "if grows:", "if command.writes:")),
     "STOPS": ("a promotion after the stop", Change(Shutdown.delay, "seconds > 0", "False")),
     "STOPS, snapshot dropped": ("a replica that loads", Change(Replica.lose, "if self.is_loading:", "if False:")),

@@ -6,7 +6,7 @@ import pytest
 
 from chaos.planted import Change
 from miniredis.persistence.files import FilePersistence
-from miniredis.persistence.moving import Mover
+from miniredis.persistence.log_owner import LogOwner
 from miniredis.persistence.pairing import Pairing
 from miniredis.process.machine import Machine
 from tests.effort import THOROUGH
@@ -20,8 +20,8 @@ SEEDS = 5000 if THOROUGH else 100
 # fmt: off
 BUGS = {
     "a passing disk error switches the crash log off for good": Change(
-        FilePersistence._update_write_error, "log.abandon_file()",
-        "self.settings.appendonly = False\nengine.propagate_to = None\nlog.switch_off()"),
+        LogOwner.abandon_file, "self.log.abandon_file()",
+        "self.settings.appendonly = False\nself.engine.propagate_to = None\nself.log.switch_off()"),
     "a plain stop deletes a crash log that was switched off": Change(
         FilePersistence.prepare_stop, "case Ending.DROP_CRASH_LOG if pairing.has_crash_log:",
         "case Ending.DROP_CRASH_LOG | Ending.PREFER_SNAPSHOT if pairing.has_crash_log and (\n"
@@ -37,7 +37,7 @@ BUGS = {
         Machine.rewrite_config, "text += KEEP_CRASH_LOG", r'text += "appendonly yes\n"'),
     "CONFIG REWRITE forgets the crash log": Change(Machine.rewrite_config, "text += KEEP_CRASH_LOG", "pass"),
     "the saved file leads to the neighbour's log": Change(
-        Mover.take_usual_name, "pairing.names.make_usual(old_folder.prefix)", "pass"),
+        LogOwner._take_usual_name, "pairing.names.make_usual(old_folder.prefix)", "pass"),
 }
 # fmt: on
 FIRST_SEEDS = dict(zip(BUGS, (162, 72, 0, 4, 11, 5, 36, 77, 8), strict=True))
