@@ -16,7 +16,7 @@ import psutil
 import pytest
 
 from tests.forks import plugin as forks
-from tests.tiers import marks_of, tier_of
+from tests.tiers import WITH_PROGRAMS, marks_of, tier_of
 
 EXIT_TIMEOUT_S = 10
 """How long a process may take to exit after its test, for example because its parent was just killed."""
@@ -64,7 +64,7 @@ class Leftovers:
     def pytest_runtest_protocol(self, item):
         self.handlers = {number: signal.getsignal(number) for number in SIGNALS}
         marks = marks_of(item)
-        self.may_start_processes = "smoke" in marks or tier_of(marks) != "quick"  # tiers.py enforces this
+        self.may_start_processes = "smoke" in marks or tier_of(marks) in WITH_PROGRAMS  # tiers.py enforces this
 
     @pytest.hookimpl(wrapper=True)
     def pytest_fixture_setup(self, fixturedef):

@@ -51,7 +51,7 @@ BUGS = [
     # Leases
     Bug("late-worker-overwrites", "A worker that has lost its lease may still store its response.",
         LuaChange(SCRIPT, "if held or not state then", "if true then"),
-        verdict="was replayed in 2 ways", needs=partial(SHORT_LEASES, faults=("pause",)), seed=3),
+        verdict="was replayed in 2 ways", needs=partial(SHORT_LEASES, faults=("pause",)), seed=5),
     Bug("early-takeover", "Another worker takes over when only half of a lease has passed.",
         LuaChange(SCRIPT, "if until_ms > now_ms then", "if until_ms > now_ms + lease_ms / 2 then"),
         verdict="and there was no fault", needs=NO_FAULTS, seed=3),

@@ -330,7 +330,7 @@ BUGS = [
         needs=under("power_loss", "kill_all", "kill", "power_loss_of_all", flushed=True)),
     Bug("end-offset-goes-back", "A new leader reports its high watermark before that has reached its own epoch.",
         Change(Partition._begin_leader_epoch, "_start = self.log.log_end_offset", "_start = 0"),
-        verdict="went back", needs=under(*KILLS, *CUTS), seed=21),
+        verdict="went back", needs=under(*KILLS, *CUTS), seed=29),
 
     # Moves
     Bug("move-completes-early", "A reassignment is completed although the new replicas are not in sync yet.",

@@ -30,7 +30,7 @@ def _with_slow_disks(*rounds: str) -> Scenario[object]:
 BUGS = [
     Bug("migrate-holds-nothing", "A key in flight takes writes, which its copy on the target lacks.",
         Change(Migration.holds, "not self.keys.isdisjoint(keys)", "False"),
-        verdict="without a cause", needs=under("reshard", "reshard", "reshard"), seed=1),
+        verdict="without a cause", needs=under("reshard", "reshard", "reshard"), seed=2),
     Bug("asking-not-required", "The target of a move serves every client, and so creates keys that the source still has.",
         Change(routing._as_new_owner, "query.has_said_asking", "True"),
         verdict="BUSYKEY", needs=under("reshard", "reshard", "reshard"), seed=3),
@@ -48,7 +48,7 @@ BUGS = [
         verdict="a restart would forget it", needs=under("manual failover"), seed=1),
     Bug("votes-twice", "A master votes for a second replica in the same epoch.",
         Change(Failover._reason_to_deny, "view.last_vote_epoch == view.current_epoch", "False"),
-        verdict="voted twice", needs=under(storm=("forced failovers",), replicas=(1, 1, 0)), seed=7),
+        verdict="voted twice", needs=under(storm=("forced failovers",), replicas=(1, 1, 0)), seed=10),
     Bug("any-claim-wins", "A node believes the latest claim to a slot, instead of the one with the highest epoch.",
         Change(Gossiping._accept_claim, "node.config_epoch >= claimant.config_epoch", "node is claimant"),
         verdict="without a cause|does not serve all slots", needs=under(outage="partition"), seed=1),
@@ -63,6 +63,6 @@ BUGS = [
         verdict="without a cause", needs=_with_slow_disks("pause"), seed=3),
     Bug("bus-ignores-hung-disk", "A master whose disk hangs still answers on the bus, so nobody replaces it.",
         Change(Inbound.put, "not self.bus.gives_way", "True"),
-        verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=1),
+        verdict="no progress while one disk hangs", needs=_with_slow_disks("hung disk"), seed=3),
 ]
 # fmt: on

@@ -6,7 +6,7 @@ from bench import fairness
 from tests.bench.rig import cells
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_broker_gets_a_line_for_the_flood_and_one_for_each_consumer():
     found = cells(fairness.run(["minirabbit"], 1, 0.2, print))
     median, p90, longest = map(float, found.pop("minirabbit"))

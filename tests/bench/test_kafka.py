@@ -20,7 +20,7 @@ BY_KEY = {row.key: row for row in ROWS}
 RATES = ["full", "100", "10", "1", "small", "idempotent", "consume", "consume4"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_every_row_of_one_broker_is_measured_on_the_baseline(monkeypatch):
     monkeypatch.setattr(kafka, "FILL_BYTES", 10 * kafka.MB)
     monkeypatch.setattr(kafka, "VOLUME", 10 * kafka.MB)
@@ -34,7 +34,7 @@ def test_every_row_of_one_broker_is_measured_on_the_baseline(monkeypatch):
     assert set(results.warm_up) == {(key, "floor") for key in [*RATES, "latency", "crowd"]}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("key", ["librdkafka", "compacted", "stream"])
 def test_librdkafka_is_measured_on_ours(monkeypatch, key):
     monkeypatch.setattr(kafka, "CLIENT_BYTES", kafka.MB)
@@ -44,7 +44,7 @@ def test_librdkafka_is_measured_on_ours(monkeypatch, key):
     assert results.warm_up[key, "mini"].cpu_us[0] > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_synced_rows_are_measured_on_a_broker_with_our_defaults(monkeypatch):
     settings = []
     monkeypatch.setattr(kafka, "VOLUME", kafka.MB)
@@ -71,7 +71,7 @@ def test_a_report_says_whether_the_brokers_waited_for_an_fsync(key, said, not_sa
     assert not_said not in report
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_command_measures_each_row_with_tls_and_without(tmp_path, monkeypatch):
     monkeypatch.setattr(kafka, "CLIENT_BYTES", kafka.MB // 10)
     monkeypatch.setattr(kafka, "wait_gone", lambda *_: None)
@@ -84,7 +84,7 @@ def test_the_command_measures_each_row_with_tls_and_without(tmp_path, monkeypatc
     assert rounds == {row.text: (1, 1) for row in tls.ROWS}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_move_is_timed_with_and_without_a_throttle(monkeypatch):
     monkeypatch.setattr(kafka, "FILL_BYTES", 5 * kafka.MB)
     monkeypatch.setattr(kafka, "THROTTLED_S", 1)
@@ -93,7 +93,7 @@ def test_a_move_is_timed_with_and_without_a_throttle(monkeypatch):
     assert results.warm_up["move", "mini"].rates[0] > 0 and results.warm_up["throttle", "mini"].rate_percent[0] > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
     lost = Contestant("lost", lambda size: running("lost", lambda *_: ["/nonexistent/server"], bool), sizes=(1,))
     results = kafka.run(TINY, [BY_KEY["1"]], [lost, BASELINE])
@@ -164,7 +164,7 @@ def test_cpu_is_judged_by_kafka():
     assert judged("small", "cpu_ms", mini=1.1, kafka=2.0).endswith("CPU <=0.5 of kafka OVER")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_command_measures_the_rows_and_servers_it_is_told_to(tmp_path, monkeypatch):
     file = tmp_path / "figures.json"
     options = ["--rounds", "1", "--seconds", "0.1", "--rows", "1,latency", "--servers", "floor", "--json", str(file)]

@@ -210,7 +210,7 @@ async def test_a_fetch_that_times_out_gets_an_empty_response(wire):
     assert fetched(wire.answers((FetchResponse, 12))[0]) == (0, 0, [])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_librdkafka_reads_what_it_wrote():
     with baseline() as kafka:
         producer = Producer({"bootstrap.servers": kafka.bootstrap, "compression.type": "zstd", "linger.ms": 1})

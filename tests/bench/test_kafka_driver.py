@@ -8,7 +8,7 @@ from bench.kafka.servers import baseline
 from minikafka.records.batch import walk
 from tooling.processes.child import ChildError, free_port
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture(scope="module")

@@ -10,7 +10,7 @@ import pytest
 from bench.kafka import baseline, driver
 from bench.kafka.rows import ROWS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 BY_KEY = {row.key: row for row in ROWS}
 PRODUCE = 0

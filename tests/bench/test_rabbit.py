@@ -18,7 +18,7 @@ TINY = Size(rounds=1, seconds=0.1, drained=500, restarted=500)
 BY_KEY = {row.key: row for row in ROWS}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_every_row_is_measured_on_the_baseline(monkeypatch):
     monkeypatch.setattr(rabbit, "REST_S", 0)
     monkeypatch.setattr(rabbit, "BACKLOG_BYTES", 1_000_000)
@@ -30,14 +30,14 @@ def test_every_row_is_measured_on_the_baseline(monkeypatch):
     assert results.figures["transient", "floor"].median("rates") > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_pika_is_measured_on_ours_and_not_on_the_baseline():
     results = rabbit.run(TINY, [BY_KEY["pika"]], [OURS, BASELINE])
     assert (results.faults, set(results.figures)) == ([], {("pika", "mini")})
     assert results.figures["pika", "mini"].median("rates") > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_second_row_of_pika_has_a_quorum_queue():
     with (
         mini_rabbit() as broker,
@@ -48,14 +48,14 @@ def test_the_second_row_of_pika_has_a_quorum_queue():
         client.queue("q0", durable=True, arguments={"x-queue-type": "classic"})
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_each_row_is_measured_with_tls_and_without():
     results = tls.run(TINY, tls.ROWS, [each for each in tls.CONTESTANTS if each.name == "mini"])
     rounds = {key: (len(each.tls_us), len(each.plain_us)) for key, each in results.figures.items()}
     assert (results.absent, rounds) == ({}, {(row.text, "mini"): (1, 1) for row in tls.ROWS})
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_ours_has_all_messages_after_a_kill(monkeypatch):
     monkeypatch.setattr(rabbit, "REST_S", 0)
     results = rabbit.run(TINY, [BY_KEY["restart"]], [OURS])
@@ -63,7 +63,7 @@ def test_ours_has_all_messages_after_a_kill(monkeypatch):
     assert results.figures["restart", "mini"].median("start_ms") > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_broker_that_does_not_start_is_named_and_the_rest_goes_on():
     lost = Contestant("lost", lambda: running("lost", lambda *_: ["/nonexistent/server"], bool))
     results = rabbit.run(TINY, [BY_KEY["transient"]], [lost, BASELINE])
@@ -71,14 +71,14 @@ def test_a_broker_that_does_not_start_is_named_and_the_rest_goes_on():
     assert set(results.figures) == {("transient", "floor")}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_each_message_is_counted_once_for_each_queue():
     with rabbit.baseline() as broker, rabbit.prepared(broker.port, BY_KEY["fanout"]):
         measured = drive(broker.port, *BY_KEY["fanout"].load, "--count=100", "--seconds=10")
     assert (measured.published, measured.delivered) == (100, 1000)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_confirms_are_counted_and_the_messages_are_there():
     with rabbit.baseline() as broker, Preparing(broker.port) as client:
         client.queue("q0", durable=True)
@@ -86,7 +86,7 @@ def test_confirms_are_counted_and_the_messages_are_there():
         assert (measured.published, measured.confirmed, client.queue("q0", passive=True)) == (300, 300, 300)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_broker_that_refuses_ends_the_driver_with_its_own_words():
     with mini_rabbit() as broker, pytest.raises(ChildError, match="NOT_FOUND - no queue 'q0'"):
         drive(broker.port, "--consumers=1", "--count=1", "--seconds=5")
@@ -110,7 +110,7 @@ def test_a_latency_is_judged_by_that_of_rabbitmq():
     assert judged("latency", "p50_ms", RabbitMQ=0.1, mini=0.2).endswith("| p50 <=1 of RabbitMQ OVER |")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_command_prints_a_table_and_keeps_every_figure(tmp_path):
     kept = tmp_path / "figures.json"
     words = ["bench", "rabbit", "--quick", "--seconds", "0.1", "--rows", "transient", "--servers", "floor"]

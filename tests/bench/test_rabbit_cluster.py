@@ -8,7 +8,7 @@ from bench.rabbit import cluster
 TINY = cluster.Size(rounds=1, seconds=0.0001, drained=200, idle_queues=3, limits=[500_000], bodies=[1000])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_every_table_has_our_figures_and_a_full_cluster_blocks_its_publisher():
     rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in cluster.run(TINY, ["mini"]) if "|" in line]
     cells = {title: figures for title, *figures in rows}

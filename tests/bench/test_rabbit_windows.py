@@ -10,7 +10,7 @@ from bench.rabbit.load import Preparing, drive
 from bench.rabbit.rows import ROWS, prepared
 from chaos.rabbit.wire import content, frame, method
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 BY_KEY = {row.key: row for row in ROWS}
 

@@ -17,7 +17,7 @@ TINY = Size(rounds=1, requests=500, keys=2000, load_rounds=1)
 BY_NAME = {test.name: test for test in redis.TESTS}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_each_test_runs_on_the_real_server_and_on_the_baseline():
     results = Results(1, TINY.keys)
     redis.measure_rates(results, "off", redis.OFF, (REAL, BASELINE), TINY, lambda _: None)
@@ -30,7 +30,7 @@ def test_each_test_runs_on_the_real_server_and_on_the_baseline():
     assert all(figures.rate > 0 for figures in results.figures.values())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
 
     lost = redis.Contestant("lost", lambda *_: running("lost", lambda *_: ["/nonexistent/server"], bool))
@@ -39,7 +39,7 @@ def test_a_server_that_does_not_start_is_named_and_the_rest_goes_on():
     assert "lost cannot be started" in results.absent["lost"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_bulk_load_reports_its_keys_and_memory():
     results = Results(1, TINY.keys)
     redis.measure_loads(results, (REAL,), TINY, lambda _: None)
@@ -82,7 +82,7 @@ def test_memory_and_load_are_judged_too():
     assert rate.endswith("rate >=250000 SHORT |") and private.endswith("private <=400 MB OVER |")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_command_prints_the_tables_and_keeps_every_figure(tmp_path, monkeypatch):
     monkeypatch.setattr(redis, "QUICK", TINY)
     monkeypatch.setattr(redis, "OURS", REAL)
@@ -138,7 +138,7 @@ def test_a_choice_of_rates_that_cannot_be_measured_is_refused(options, complaint
     assert complaint in result.output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypatch):
     monkeypatch.setattr(jobs, "JOBS", {title: job._replace(repeats=2) for title, job in jobs.JOBS.items()})
     monkeypatch.setattr(jobs, "NODE_MODULES", tmp_path)
@@ -154,7 +154,7 @@ def test_the_jobs_are_measured_and_a_missing_library_is_named(tmp_path, monkeypa
     assert all(row[name]["cpu_us"][0] > 0 for row in measured.values() for name in ("redis-server", "mini"))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_cluster_is_measured_and_judged(monkeypatch):
     monkeypatch.setattr(cluster, "SERVERS", {"mini": REAL.start})
     monkeypatch.setattr(cluster, "ROWS", {"SET, -P 16": ("SET", 16)})
@@ -163,14 +163,14 @@ def test_a_cluster_is_measured_and_judged(monkeypatch):
     assert report.count("| SET, -P 16") == 2 and "mini µs" in report
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_replication_is_measured_and_judged(monkeypatch):
     monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
     report = "\n".join(replication.run(1, 800, 100, lambda _: None))
     assert "kept >=0.55" in report and "start <=6 of redis-server" in report
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_each_dataset_is_written_and_loaded_again(monkeypatch):
     monkeypatch.setitem(replication.SERVERS, "mini", REAL.start)
     report = "\n".join(stored_data.run(stored_data.ROWS, 1, lambda _: None, share=0.002))
@@ -178,7 +178,7 @@ def test_each_dataset_is_written_and_loaded_again(monkeypatch):
     assert "source <=0.3 s" in report
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_our_server_keeps_an_applications_data_through_both_kinds_of_start():
     """There are enough keys for the fast paths."""
     requests = [each for dataset in DATASETS.values() for each in stored_data.requests_of(dataset, 0.02)[1]]
@@ -192,7 +192,7 @@ def test_our_server_keeps_an_applications_data_through_both_kinds_of_start():
             assert stored_data.digest_of(peer) == written
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_both_servers_sync_before_each_reply_in_the_report_on_the_fsync(monkeypatch):
     policies = []
 

@@ -102,7 +102,7 @@ def bench(*options):
     return CliRunner().invoke(main, ["bench", "redis-commands", "--rounds", "2", "--scale", "0.2", *options])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_some_cells_are_measured_on_both_servers(tmp_path):
     cores = os.sched_getaffinity(0)
@@ -117,7 +117,7 @@ def test_some_cells_are_measured_on_both_servers(tmp_path):
     assert os.sched_getaffinity(0) == cores
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_wrong_reply_and_an_error_are_faults_and_a_missing_command_is_named(monkeypatch):
     rows = (Row("CONFIG GET PORT"), Row("INCR string"), Row("TELEPORT"), Row("PING"))
@@ -131,7 +131,7 @@ def test_a_wrong_reply_and_an_error_are_faults_and_a_missing_command_is_named(mo
     assert "| PING, small" in result.output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_another_mini_does_not_import_our_packages(tmp_path):
     other = tmp_path / "mini"
     record = tmp_path / "path"

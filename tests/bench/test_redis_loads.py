@@ -64,13 +64,13 @@ def without_retries(peer):
     return Redis("127.0.0.1", peer.port, protocol=2, retry=None)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("test", "depth"), [(rows.Test("SET"), 1), (rows.Test("SET"), 16), (rows.CONSUME, 1)])
 def test_all_clients_of_a_row_fill_their_pipelines(unmeasured, test, depth):
     assert windows(lambda peer: rows.measure(peer, test, depth, 10_000), 50, depth) == [depth] * 50
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_all_clients_of_a_cluster_node_fill_their_pipelines(unmeasured):
     assert windows(lambda peer: cluster.measure([peer], ("GET", 16), 10_000), 50, 16) == [16] * 50
 
@@ -99,33 +99,33 @@ def after_a_pipeline(title, load):
         yield admin
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_below_the_limit_every_get_is_a_hit():
     with after_a_pipeline("maxmemory, below the limit", settings.get) as admin:
         assert admin.info()["keyspace_hits"] == 100
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_at_the_limit_new_keys_evict_old_ones():
     with after_a_pipeline("maxmemory, evicting", settings.set_new) as admin:
         assert admin.info()["evicted_keys"] > 0
         assert admin.dbsize() < settings.KEYS
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_acl_user_is_the_one_who_sends_the_load(monkeypatch):
     monkeypatch.setattr(settings, "KEYS", 100)
     with after_a_pipeline("an ACL user with a key pattern", settings.transaction) as admin:
         assert [each["cmd"] for each in admin.client_list() if each["user"] == "app"] == ["exec"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_refused_request_is_not_measured():
     with pytest.raises(ChildError, match="OOM"), settings.filled(redis_server, settings.Setting(("--maxmemory", "1"))):
         pass
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_command_prints_a_table_for_each_load(monkeypatch, tmp_path):
     monkeypatch.setattr(settings, "SERVERS", {"mini": redis_server})
     monkeypatch.setattr(settings, "KEYS", 100)

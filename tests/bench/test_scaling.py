@@ -31,7 +31,7 @@ def test_an_unknown_row_is_refused():
     assert "kees; there are arguments, " in result.output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_failed_job_is_a_fault_and_the_other_rows_are_measured(monkeypatch):
     rows = [replace(row, n=100) for row in redis.DIMENSIONS if row.key == "restart"]
     monkeypatch.setattr(redis, "DIMENSIONS", [Dimension("wrong", "", 1, redis.job(redis.once("GET"))), *rows])

@@ -32,7 +32,7 @@ def rates(monkeypatch):
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_delay_reaches_each_store_and_each_row_has_figures(monkeypatch):
     def missing():
         raise PeerMissing("it starts too slowly for this test")

@@ -32,14 +32,14 @@ def test_the_share_that_a_server_keeps_is_the_quotient_of_the_two_medians():
     }
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_store_and_miniredis_are_measured_with_both_ways_to_sync():
     found = cells(kv.cost_of_syncing(1, 0.01, print))
     assert list(found)[:3] == ["every second, CPU µs", "always, CPU µs", "with / without, CPU µs"]
     assert [float(cell) > 0 for cell in found["always, a second"]] == [True, True]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_handshakes_of_the_load_do_not_count_as_requests_over_tls(monkeypatch):
     monkeypatch.setattr(lb, "CONNECTIONS", 2)
     monkeypatch.setattr(lb, "wrk", lambda *_: 1000)
@@ -53,7 +53,7 @@ def test_the_handshakes_of_the_load_do_not_count_as_requests_over_tls(monkeypatc
     }
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_limiter_is_measured_in_its_process_and_in_redis(monkeypatch):
     monkeypatch.setattr(shared_store, "ALGORITHMS", ["fixed_window"])
     monkeypatch.setattr(shared_store, "IN_PROCESS", [ratelimit.ours("fixed_window")])

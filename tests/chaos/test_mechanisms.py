@@ -12,7 +12,7 @@ from chaos.planted import ROOT, Bug, bugs_of
 from simulation.runner import run_seed
 from tests.chaos.edited import copy_source, run_mini, write_changes
 from tests.effort import THOROUGH
-from tests.tiers import is_about, may_be_about, may_have_tier
+from tests.tiers import is_about
 
 ALL_ROWS = [row for rows in ROWS.values() for row in rows]
 WITH_A_BUG = [row for row in ALL_ROWS if row.bug]
@@ -49,9 +49,8 @@ def test_a_row_has_a_plain_command_and_its_bug_or_a_test_file(row):
 def test_a_pass_names_a_command_that_runs_the_test_files_of_its_row(row):
     subject = re.search(r" test ONLY=(\S+)`", mechanisms.hint_at_tests(row.subject)[-1])[1]
     for file in row._test_files:
-        text = (ROOT / file).read_text()
-        assert may_have_tier("quick", file, text)
-        assert may_be_about(subject, file, text)
+        assert "pytestmark" not in (ROOT / file).read_text(), "`make test` might leave the whole file out"
+        assert is_about(subject, file)
     assert not is_about(subject, "tests/chaos/test_mechanisms.py::test_it[redis]")
 
 
@@ -66,7 +65,7 @@ def test_a_mini_without_tests_names_none(tmp_path, monkeypatch):
     assert mechanisms.hint_at_tests("redis") == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("row", WITH_A_BUG if THOROUGH else SAMPLE, ids=lambda row: row.mechanism)
 def test_the_plain_command_of_a_row_catches_its_bug_as_an_edit_of_the_source(row, tmp_path):
     copy_source(tmp_path)

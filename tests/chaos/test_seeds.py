@@ -120,7 +120,7 @@ for name in simulate.commands:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_trace_does_not_depend_on_the_order_of_hashes():
     def last_lines(hash_seed):
         environment = os.environ | {"PYTHONHASHSEED": hash_seed}

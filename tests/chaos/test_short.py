@@ -32,7 +32,7 @@ def test_a_server_offers_a_few_bugs_of_its_simulation(name):
     assert set(CHAOS_TESTS[name].bugs) <= set(bugs_of(name))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", NAMES)
 def test_a_short_test_passes_and_prints_the_shared_report(name, tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "confluent_kafka", None)
@@ -52,7 +52,7 @@ def test_a_short_test_passes_and_prints_the_shared_report(name, tmp_path, monkey
     assert json.loads(file.read_text())["verdict"] == "kept"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("name", "bug"), BUGS if THOROUGH else SAMPLE)
 def test_an_offered_bug_is_caught_with_a_story_and_not_by_a_crash(name, bug, tmp_path):
     report = real.run_in(tmp_path, CHAOS_TESTS[name], seed=1, note=print, bug=bug)

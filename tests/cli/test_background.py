@@ -23,7 +23,7 @@ def states(rows):
     return {name: row["state"] for name, row in rows.items()}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_servers_run_in_the_background_until_down(mini):
     started = mini.rows("up -d ratelimit --port redis=0 --port ratelimit=0")
     assert states(started) == {"redis": "running", "ratelimit": "running"}
@@ -43,7 +43,7 @@ def test_servers_run_in_the_background_until_down(mini):
     mini("down")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_wait_may_begin_before_up_and_a_name_may_mean_a_cluster(mini, tmp_path):
     up = subprocess.Popen(our_program("cli.main", "up", "demo", "--port=demo=0", f"--data={tmp_path}"))
     try:
@@ -57,7 +57,7 @@ def test_wait_may_begin_before_up_and_a_name_may_mean_a_cluster(mini, tmp_path):
         up.wait(30)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_failed_detached_start_is_reported_in_the_terminal(mini, monkeypatch):
     monkeypatch.setenv("MINI_REDIS_MAXMEMORY", "much")
     result = mini.run("up -d redis --port redis=0")

@@ -251,7 +251,7 @@ def test_an_option_that_means_nothing_to_a_chaos_test_is_refused():
     assert (result.exit_code, "--real means nothing to kafka-kill-leader" in result.output) == (2, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_two_rounds_against_the_real_server():
     result = CliRunner().invoke(main, ["chaos", "server", "redis-kill9", "--real", "--rounds", "2"])
     assert result.exit_code == 0, result.output

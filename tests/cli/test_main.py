@@ -56,7 +56,7 @@ def test_every_command_has_its_own_help(word):
     assert (result.exit_code, result.output.startswith("Usage:")) == (0, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_help_imports_nothing_that_does_the_work():
     """Late imports keep the help quick, however many servers there are."""
     program = (
@@ -128,7 +128,7 @@ def test_a_typing_mistake_gets_a_suggestion_at_every_level():
         assert f"Did you mean {words[-1]!r}?" in said(*words[:-1], words[-1] + "x").output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("typed", "offered"),
     [
@@ -144,7 +144,7 @@ def test_tab_completes_commands_and_servers(typed, offered):
     assert "_MINI_COMPLETE=bash_complete" in said("completion", "bash").output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("words", ["up --data", "up -d --data", "kv cluster --data", "simulate raft --resume"])
 def test_a_folder_that_cannot_be_written_is_one_line(tmp_path, words):
     (tmp_path / "file").touch()

@@ -47,7 +47,7 @@ def run(url, queue):
     return run
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_what_is_published_can_be_consumed(run):
     assert run(publish, "--key", "jobs", "one") == (0, "")
     assert run(publish, "--key", "jobs", input="two\nlines") == (0, "")
@@ -56,7 +56,7 @@ def test_what_is_published_can_be_consumed(run):
     assert run(consume, "jobs", "--timeout", "0") == (0, "")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_first_message_can_create_its_queue(run):
     assert run(publish, "--declare", "--key", "greetings", "hello") == (0, "Declared queue greetings.\n")
     assert run(publish, "--declare", "--key", "greetings", "again") == (0, "")
@@ -64,7 +64,7 @@ def test_a_first_message_can_create_its_queue(run):
     assert run(consume, "greetings", "--count", "2") == (0, "hello\nagain\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_get_looks_and_takes_only_with_ack(run):
     run(publish, "--key", "jobs", "--lines", input="one\ntwo\n")
     note = "Given back, which counts toward a delivery limit; --ack removes what is printed.\n"
@@ -75,14 +75,14 @@ def test_get_looks_and_takes_only_with_ack(run):
     assert run(get, "jobs") == (1, "Error: the queue 'jobs' has no message that is ready\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_consume_can_give_everything_back(run):
     run(publish, "--key", "jobs", "--lines", input="one\ntwo\n")
     for _ in range(2):
         assert run(consume, "jobs", "--count", "2", "--requeue") == (0, "one\ntwo\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_key_without_an_exchange_is_refused_and_takes_no_message(run):
     run(publish, "--key", "jobs", "one")
     code, said = run(consume, "jobs", "--key", "a", "--count", "1")
@@ -91,7 +91,7 @@ def test_a_key_without_an_exchange_is_refused_and_takes_no_message(run):
     assert run(consume, "--exchange", "amq.topic", "--key", "a", "--timeout", "0") == (0, "")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_whole_message_is_an_object_as_in_the_management_api(run):
     options = ("--header", "who=me", "--header", "tries:=3", "--property", "content-type=text/plain", "--transient")
     run(publish, "--key", "jobs", *options, "héllo")
@@ -108,14 +108,14 @@ def test_a_whole_message_is_an_object_as_in_the_management_api(run):
     )
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_purge_counts_what_it_removes(run):
     run(publish, "--key", "jobs", "one")
     assert run(purge, "jobs") == (0, "1 message removed from 'jobs'\n")
     assert run(purge, "jobs") == (0, "0 messages removed from 'jobs'\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("command", "words", "line"),
     [
@@ -167,7 +167,7 @@ def test_an_unreachable_broker_gives_a_one_line_error():
     assert (result.exit_code, result.output) == (1, f"Error: cannot reach {place}: Connection refused\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_json_shows_a_number_that_it_lacks_as_a_text(run):
     assert run(publish, "--key", "jobs", "--header", "limit:=1e400", "one") == (0, "")
     _, output = run(get, "jobs", "--json")
@@ -185,7 +185,7 @@ def numbers(first, last):
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("line", "taken"), [("consume", 3), ("consume", 150), ("get --ack --count 200", 3), ("reject", 0)]
 )
@@ -200,7 +200,7 @@ def test_a_reader_that_leaves_takes_only_what_it_has_read(run, url, line, taken)
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("words", "taken", "given_back"), [([], 3, 1), (["--count", "150"], 150, 0)])
 def test_a_pipe_uses_up_the_delivery_limit_of_few_messages(run, url, words, taken, given_back):
     run(publish, "--key", "jobs", "--lines", input=numbers(1, 300))
@@ -213,7 +213,7 @@ def test_a_pipe_uses_up_the_delivery_limit_of_few_messages(run, url, words, take
     assert sum(json.loads(line)["redelivered"] for line in rest.splitlines()) == given_back
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_an_auto_delete_queue_outlasts_the_change_of_the_prefetch_limit(url):
     async with await connect(url) as connection:
         channel = await connection.channel()
@@ -224,7 +224,7 @@ async def test_an_auto_delete_queue_outlasts_the_change_of_the_prefetch_limit(ur
         assert command.stdout.read().decode() == numbers(1, 200)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_pipe_stays_the_single_active_consumer(url):
     async with await connect(url) as connection:
         channel = await connection.channel()
@@ -251,14 +251,14 @@ def writes(monkeypatch):
     return written
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_lines_of_one_read_share_a_write_except_the_first(run, writes):
     assert run(publish, "--key", "jobs", "--lines", input=numbers(1, 1000)) == (0, "")
     assert [frames.count(BasicPublish.ID) for frames in writes if BasicPublish.ID in frames] == [1, 999]
     assert run(consume, "jobs", "--count", "1000") == (0, numbers(1, 1000))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_publish_of_lines_does_not_load_the_kafka_client(url, queue):
     words = ["--key", queue, "--lines", "--url", url]
     program = f"""
@@ -270,7 +270,7 @@ assert "minikafka.client.producer" not in sys.modules
     subprocess.run([sys.executable, "-c", program], cwd=ROOT, input=b"", check=True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_messages_that_have_arrived_together_share_a_timer_and_an_acknowledgement(run, writes, monkeypatch):
     run(publish, "--key", "jobs", "--lines", input=numbers(1, 1000))
     call_at = asyncio.BaseEventLoop.call_at
@@ -282,7 +282,7 @@ def test_messages_that_have_arrived_together_share_a_timer_and_an_acknowledgemen
     assert run(purge, "jobs") == (0, "0 messages removed from 'jobs'\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("count", [1, 100, 101, 150, 250])
 def test_a_shared_acknowledgement_fetches_no_message_beyond_the_count(run, count):
     run(publish, "--key", "jobs", "--lines", input=numbers(1, 300))
@@ -292,7 +292,7 @@ def test_a_shared_acknowledgement_fetches_no_message_beyond_the_count(run, count
     assert (following["payload"], following["redelivered"]) == (str(count + 1), False)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_slow_output_holds_up_neither_acknowledgements_nor_the_event_loop(run, writes, monkeypatch):
     run(publish, "--key", "jobs", "--lines", input=numbers(1, 150))
     events = []

@@ -12,7 +12,7 @@ from cli.rabbit import rabbit
 from tooling.processes.child import free_port
 from tooling.processes.rabbit import mini_rabbit
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 DEFINITIONS = {
     "vhosts": [{"name": "shop"}],

@@ -11,7 +11,7 @@ from cli.rabbit import WORDS, rabbit
 from tooling.processes.child import free_port
 from tooling.processes.rabbit import mini_rabbit
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 COMMANDS = {"rabbit": rabbit} | {name: word.load() for name, word in WORDS.items() if name != "rescue"}
 STORED_AS_TEXT = {

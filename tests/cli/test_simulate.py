@@ -42,7 +42,7 @@ def test_the_options_of_a_server_reach_its_scenario_and_the_replay_command(words
     assert arguments.items() <= keywords.items()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_bug_is_shown_and_caught_and_the_printed_command_replays_it():
     found = run(PLANT)
     assert found.exit_code == 0, found.output
@@ -55,7 +55,7 @@ def test_a_bug_is_shown_and_caught_and_the_printed_command_replays_it():
     assert replayed.output.endswith(found.output.partition("The checker says")[2])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_seeds_that_miss_a_bug_say_so_and_are_skipped_when_resumed(tmp_path, monkeypatch):
     monkeypatch.setattr(campaign, "commit", lambda: "abc")
     monkeypatch.setattr(BUG, "verdict", "an error that no checker has")
@@ -95,7 +95,7 @@ def test_every_simulation_says_what_it_checks(server):
     assert all(len(guarantee) <= 78 for guarantee in GUARANTEES[server])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_seeds_that_pass_say_which_faults_they_met_and_what_held():
     lines = run("lb --seeds 1 --first-seed 2 --workers 1").output.splitlines()
     assert any(line.startswith("  fault ") for line in lines)
@@ -109,7 +109,7 @@ def test_seeds_that_pass_say_which_faults_they_met_and_what_held():
     assert max(map(len, lines)) <= 80
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_planted_bug_is_told_as_a_story():
     told = run(f"{PLANT} --story")
     assert told.exit_code == 0, told.output
@@ -184,7 +184,7 @@ async def loses_a_write(world):
     raise Violated("a write is lost")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_failed_seed_is_told_only_once_and_after_the_coverage(capsys):
     options = {"until": 100, "seeds": 1, "first_seed": 1, "replay": None, "workers": 1, "resume": None}
     assert campaign.run("raft", loses_a_write, twice=False, **options) == 1

@@ -45,7 +45,7 @@ def test_up_names_the_mini_toml_that_has_chosen_other_servers(tmp_path, monkeypa
     assert (result.exit_code, result.stdout, result.stderr) == (0, "", remark)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("call", "flags", "what"),
     [
@@ -62,7 +62,7 @@ def test_a_file_system_that_lacks_a_feature_is_named_with_a_remedy(tmp_path, mon
     assert result.output.endswith("--data, or with: export MINI_DATA=~/mini-data\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("call", ["asyncio.start_unix_server", "lab.control.flock"])
 @pytest.mark.parametrize("server", ["kafka", "kv"])
 def test_a_cluster_command_does_not_advise_the_variable_that_it_ignores(tmp_path, monkeypatch, server, call):

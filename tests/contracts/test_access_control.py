@@ -73,7 +73,7 @@ def ways_in(row, server, numbers):
             yield f"the body of a POST is carried out at the port for {purpose}"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_every_port_rejects_cross_origin_requests(row, tmp_path):
     with with_every_port(row, tmp_path) as server:
@@ -86,7 +86,7 @@ def test_every_port_rejects_cross_origin_requests(row, tmp_path):
         assert list(ways_in(row, server, numbers)) == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_secret_login_works_under_any_name():
     behind_a_proxy = {"User-Agent": "Mozilla/5.0", "Host": "rabbit.example"}
     with (
@@ -97,7 +97,7 @@ def test_a_secret_login_works_under_any_name():
             assert web.ask_on(connection, "GET", path, None, behind_a_proxy, "ann:secret")[0] == 200
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_limiter_decides_about_the_requests_of_any_page():
     with RateLimiter() as limiter:
         port, passed_on = Port(limiter.port, has_tls=False), {"host": "shop.example", "origin": "http://other.example"}
@@ -108,7 +108,7 @@ def test_the_limiter_decides_about_the_requests_of_any_page():
 # Rights
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_a_revoked_permission_is_gone_on_an_open_connection(row):
     rights = about(row).RIGHTS
@@ -132,7 +132,7 @@ def test_a_revoked_permission_is_gone_on_an_open_connection(row):
 # Secrets
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_files_with_secrets_are_private(row):
     secrets = about(row).SECRETS
@@ -150,7 +150,7 @@ def test_files_with_secrets_are_private(row):
             assert len(found) >= secrets.files and not any(found.values()), found
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mini_up_and_an_export_keep_the_passwords_private(mini, tmp_path):
     export = tmp_path / "definitions.json"
     export.touch()
@@ -167,7 +167,7 @@ def test_mini_up_and_an_export_keep_the_passwords_private(mini, tmp_path):
 # Links between nodes
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", [row.name for row in TABLE if row.linked])
 def test_a_node_can_be_impersonated_only_without_a_secret_and_the_nodes_warn(name):
     links = LINKS[name]
@@ -187,7 +187,7 @@ def test_a_node_can_be_impersonated_only_without_a_secret_and_the_nodes_warn(nam
         assert links.pose(cluster) == dict.fromkeys(ways, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mini_up_gives_the_rabbit_nodes_a_private_secret(mini, tmp_path):
     _, *others = mini.rows("up -d rabbit-cluster --port rabbit-cluster=0").values()
     mini("kill rabbit-1")
@@ -197,7 +197,7 @@ def test_mini_up_gives_the_rabbit_nodes_a_private_secret(mini, tmp_path):
     assert not any(secret in " ".join(child.command) for child in Cluster(tmp_path / "data").children.values())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_kafkas_controller_does_not_keep_the_fixtures_password_if_the_clients_have_another():
     own = {"listener.name.sasl_plaintext.plain.sasl.jaas.config": jaas("PLAIN").replace(PASSWORD, CANARY)}
     with Kafka({"security.protocol": "SASL_PLAINTEXT", **own}) as kafka:

@@ -126,7 +126,7 @@ def users_after_a_revocation(mini):
         return set(cache.acl_users())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_keeps_its_secrets_and_its_tools_still_work(mini):
     tables = tables_with_secrets()
     write_project(tables)
@@ -137,7 +137,7 @@ def test_a_lab_keeps_its_secrets_and_its_tools_still_work(mini):
     assert CANARY in mini("env") and CANARY in mini(f"{UP} --json")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_redis_with_a_user_or_with_several_nodes_keeps_its_secrets_and_is_read(mini):
     as_ann = {"settings": WITH_USERS["settings"]}
     write_project({"redis": as_ann, "redis-cluster": {"nodes": 2, **as_ann}, "redis-ha": {"password": CANARY}})
@@ -149,7 +149,7 @@ def test_redis_with_a_user_or_with_several_nodes_keeps_its_secrets_and_is_read(m
         assert "master" in mini(f"redis status {flags}")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_revoked_user_stays_revoked(mini):
     write_project({"cache": WITH_USERS})
     assert users_after_a_revocation(mini) == {"default", "ann"}
@@ -157,14 +157,14 @@ def test_a_revoked_user_stays_revoked(mini):
     assert Path("users.acl").read_text() == USERS
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_secret_setting_still_wins_over_the_file_after_a_restart(mini):
     write_project({"cache": {"kind": "redis", "lines": ["requirepass other"], "settings": {"requirepass": CANARY}}})
     mini(UP)
     assert "role:master" in ask(mini.rows("restart cache")["cache"]["address"], ["INFO"], TIMEOUT_S, CANARY)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_older_labs_files_become_private_and_the_users_keep_their_modes(mini):
     write_project({"cache": WITH_USERS})
     older = dict.fromkeys(("cache/users.acl", "removed/users.acl", "logs/up.log", "logs/up.log.1"), USERS)
@@ -178,7 +178,7 @@ def test_an_older_labs_files_become_private_and_the_users_keep_their_modes(mini)
     assert [os.stat(name).st_mode & 0o777 for name in ("data", "data/mine/users.acl")] == [0o755, 0o644]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mini_run_keeps_the_secrets(mini, tmp_path, monkeypatch):
     write_project({name: table for name, table in tables_with_secrets().items() if not name.startswith("own-")})
     command = our_program("cli.main", "run", "--", "sh", "-c", 'echo "$MINI_DATA"; cat')
@@ -191,7 +191,7 @@ def test_mini_run_keeps_the_secrets(mini, tmp_path, monkeypatch):
         assert CANARY not in "".join(run.communicate(timeout=TIMEOUT_S))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("may_fork", [True, False])
 def test_a_fixture_keeps_its_secrets_out_of_its_arguments_and_its_log(may_fork, monkeypatch):
     """All fixtures have the same launcher, and test_access_control.py checks the files of each."""
@@ -203,7 +203,7 @@ def test_a_fixture_keeps_its_secrets_out_of_its_arguments_and_its_log(may_fork, 
         assert not shows_a_secret(server.pid) and CANARY not in server.log
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_each_fixture_keeps_each_secret_out_of_its_arguments_and_its_log(row):
     with started(row, secrets_of(options_of(row))) as server:
@@ -212,7 +212,7 @@ def test_each_fixture_keeps_each_secret_out_of_its_arguments_and_its_log(row):
         assert not shows_a_secret(server.pid) and CANARY not in server.log
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_real_redis_of_a_fixture_gets_no_secret_as_an_argument():
     """By default, redis-server would hide its arguments soon after its start."""
     with Redis({"requirepass": CANARY, "user": FORMS["user"], "set-proc-title": False}, real=True) as server:
@@ -230,7 +230,7 @@ def test_a_trace_knows_each_secret_setting(row):
         assert any(CANARY.encode() in each for each in passwords_in_setting(name, value.encode())), name
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_trace_shows_no_password_of_an_acl_file(mini):
     """ACL LOAD comes last, because it closes the connection."""
     write_project({"cache": WITH_USERS})
@@ -245,7 +245,7 @@ def test_a_trace_shows_no_password_of_an_acl_file(mini):
 # Planted bugs
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_contract_notices_each_leak_of_a_lab(mini):
     write_project({"cache": WITH_USERS})
     Path("data/cache").mkdir(parents=True)  # a folder that the lab makes is private
@@ -255,7 +255,7 @@ def test_the_contract_notices_each_leak_of_a_lab(mini):
     assert leaks(mini, Path.cwd()) == {"users.acl", "mini logs"}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_contract_notices_a_user_who_returns(mini):
     write_project({"cache": WITH_USERS})
     with planting("copies-at-each-start"):

@@ -25,7 +25,7 @@ def do(step, folder):
     subprocess.run(["sh", "-ec", STEPS[step]], cwd=folder, check=True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", [row.name for row in ROWS if cases_of(row, "FOLDERS")])
 def test_a_backup_is_restored_and_a_copy_runs_beside_its_original(name):
     kind, write, read, content = STORES[name]
@@ -49,7 +49,7 @@ def test_a_backup_is_restored_and_a_copy_runs_beside_its_original(name):
             assert read(*ports_of(each)) == content
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("restore", "flags"),
     [("restore Redis", ""), ("restore Redis", "--appendonly yes"), ("restore Redis under a supervisor", "")],
@@ -74,7 +74,7 @@ def test_a_snapshot_of_a_running_redis_is_restored(restore, flags):
             assert client.get("k") == b"backed up"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_restored_lab_and_its_copy_have_the_data_and_stay_apart(tmp_path):
     """The backup is that of release 0.2.0, so this also shows that its clusters open whole on other ports."""
     subprocess.run(

@@ -56,7 +56,7 @@ def test_a_cell_of_a_table_is_escaped(capsys):
     assert capsys.readouterr().out.splitlines() == table(["NAME"], rows).splitlines() == ["NAME", r"a\n\x1b"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_rabbit_logs_who_was_refused_but_not_a_whole_flood():
     def connect(user, password, vhost="/"):
         login = pika.PlainCredentials(user, password)

@@ -27,7 +27,7 @@ from tests.contracts.clients.simulated import DENIED, PASSED, UNAVAILABLE, rules
 from tests.waiting import until
 from tooling.processes.child import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 RECOVERY_MS = 5000
 USERS = count()

@@ -39,7 +39,7 @@ def lab(request, tmp_path_factory):
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("lab", "row"), PLAYED, indirect=["lab"], scope="module")  # or each row would get a new lab
 def test_a_command_tells_the_truth(lab, row):
     lab.recover()

@@ -72,7 +72,7 @@ def documents_in(output):
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", LINES)
 def test_each_line_succeeds(lab_and_placeholders, name):
     lab, placeholders = lab_and_placeholders

@@ -10,14 +10,14 @@ from tests.waiting import until
 from tooling.processes.child import Child
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_fixture_keeps_its_login(monkeypatch):
     monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "ann")
     with Rabbit() as rabbit, pika.BlockingConnection(pika.URLParameters(rabbit.url)) as connection:
         assert connection.is_open
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_child_gets_only_the_server_variables_that_the_lab_sets(monkeypatch, tmp_path):
     monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "ann")
     program = "import os; print([name for name in os.environ if name.startswith('RABBITMQ_')])"

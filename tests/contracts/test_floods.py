@@ -10,7 +10,7 @@ from bench.fairness import plain_connection
 from tests.contracts.floods import FLOOD, probe_beside, queued_before_the_probe
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_pipeline_of_redis_commands_does_not_starve_other_clients(mini_redis):
     large = b"*3\r\n$3\r\nSET\r\n$1\r\nl\r\n$1000000\r\n%b\r\n" % bytes(1_000_000)
     flood = b"*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n" * FLOOD
@@ -18,6 +18,6 @@ def test_a_pipeline_of_redis_commands_does_not_starve_other_clients(mini_redis):
     assert int(answer.split()[-1].lstrip(b"$")) < FLOOD / 2
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_publisher_does_not_starve_other_clients(mini_rabbit):
     assert queued_before_the_probe(mini_rabbit) < FLOOD / 2

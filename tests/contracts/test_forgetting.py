@@ -46,13 +46,13 @@ def test_a_server_has_cases_and_a_planted_bug(row):
     assert declared(row, "PLANTED_BUGS", "forgetting")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("case", "counted"), CASES.items(), indirect=["counted"], scope="module", ids=CASES)
 def test_what_has_ended_is_forgotten(counted, case):
     check(counted, case.partition(": ")[2])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("name", "case", "words", "changes"), BUGS, ids=[": ".join(bug[:3]) for bug in BUGS])
 def test_the_contract_catches_a_planted_bug(name, case, words, changes, tmp_path):
     with Counted(SETUPS[name], tmp_path, changes) as counted, pytest.raises(AssertionError, match=words):

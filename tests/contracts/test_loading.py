@@ -8,7 +8,7 @@ import pytest
 from tests.waiting import until
 from tooling.processes.child import Child, reserved_port
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 REPLACING = """
 import sys, threading

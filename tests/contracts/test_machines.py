@@ -146,13 +146,13 @@ def test_each_check_has_a_planted_bug():
     assert {name for _, name, _, _ in BUGS.values()} == set(CHECKS)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("row", "check"), CASES.values(), ids=CASES)
 def test_a_server_works_on_another_machine(row, check, tmp_path):
     check(Machine(row, tmp_path))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("row", "name", "words", "change"), BUGS.values(), ids=BUGS)
 def test_the_contract_catches_a_planted_bug(row, name, words, change, tmp_path):
     check, _ = CHECKS[name]

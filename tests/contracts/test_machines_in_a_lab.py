@@ -188,7 +188,7 @@ def test_a_demo_backend_is_healed_on_a_full_disk(up, monkeypatch):
     assert answer_on_a_full_disk(up, monkeypatch, 0, "heal", "") == [True, set(), set(), 1]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_real_limiter_has_its_rules_after_a_first_start_that_could_not_write_them(mini):
     """The kernel refuses the writes here, because the supervisor's files may have no bytes."""

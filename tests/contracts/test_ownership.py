@@ -60,7 +60,7 @@ def open_to_others(root, but):
 # The servers
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", STORES)
 def test_a_store_leaves_the_users_files_alone_and_keeps_its_own_private(name):
     kind, write, read, content = STORES[name]
@@ -87,7 +87,7 @@ def test_the_other_servers_have_no_folder():
     assert {row.name for row in ROWS} - STORES.keys() == {"ratelimit", "lb"}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_a_server_takes_its_secret_arguments_out_of_the_process_list(row, tmp_path):
     usable = [option.name for option in options_of(row).options if option.secret and not option.lacking]
@@ -123,7 +123,7 @@ def named_server(lines=""):
     Path("mini.toml").write_text(f'[cache]\nkind = "redis"\n{lines}')
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_leaves_the_users_files_alone_and_keeps_its_own_private(mini):
     named_server("[redis]\nport = 0\n[demo]\nport = 0\nnodes = 1\n[ratelimit]\nport = 0\n[lb]\nport = 0\n")
     data = Path("data")
@@ -144,7 +144,7 @@ def test_the_first_lab_refuses_to_overwrite_a_file(mini, name):
     check()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_named_server_refuses_to_overwrite_a_file(mini):
     named_server()
     check = plant(Path("data"), ["cache/redis.conf"])
@@ -154,7 +154,7 @@ def test_a_named_server_refuses_to_overwrite_a_file(mini):
     check()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_knows_its_files_without_their_marks_and_its_copy_is_no_config(mini):
     named_server()
     for missing in ([], ["cache/.lab"], ["cache/.lab", "cache/.gitignore", ".gitignore", "lab.lock"]):
@@ -169,7 +169,7 @@ def test_a_lab_knows_its_files_without_their_marks_and_its_copy_is_no_config(min
     check()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_redis_ha_takes_its_own_folders_when_it_gets_a_password(mini):
     for lines in ("", 'password = "secret"'):
         Path("mini.toml").write_text(f"[redis-ha]\nport = 0\n{lines}")

@@ -7,7 +7,7 @@ import pytest
 
 from tooling.processes.child import PORT_TAKEN, environment, free_port, our_program
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 COMMANDS = {
     "metrics": "rabbit start --port 0 --management-port 0 --prometheus.tcp.port {taken} --dir {folder}",

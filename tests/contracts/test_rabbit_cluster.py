@@ -15,7 +15,7 @@ from tests.contracts.floods import FLOOD, queued_before_the_probe
 from tests.contracts.rig import files_with, rights_that_stay
 from tests.contracts.settings.rabbit import api, declare_everything, definitions, set_a_policy_and_declare_queues
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 SETTINGS = {"allowed-hosts": "laptop.example", "cluster-secret": CANARY, "cluster-snapshot-after": 20_000}
 

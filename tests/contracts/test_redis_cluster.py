@@ -92,7 +92,7 @@ def test_on_a_full_disk_a_master_serves_reads_but_exits_instead_of_voting():
     play(Sharded, scenario)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_manual_failover_waits_until_the_replica_has_the_data_of_its_new_master():
     async def scenario(subject):
         await started_with_items(subject)

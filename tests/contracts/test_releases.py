@@ -126,7 +126,7 @@ def play(history, old, new, folder):
     return set(seen or ())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each("HISTORIES")
 def test_old_and_new_nodes_agree_and_lose_nothing(part, case, tmp_path, tmp_path_factory):
     seen = play(case, released(COMMIT, tmp_path_factory), Source(ROOT, varies_hashes=True), tmp_path)
@@ -135,7 +135,7 @@ def test_old_and_new_nodes_agree_and_lose_nothing(part, case, tmp_path, tmp_path
     assert not missed, f"the history must also cause {missed}"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each("PLANTED_BUGS")
 def test_a_history_fails_if_new_nodes_write_what_old_ones_misread(part, case, tmp_path, tmp_path_factory):
     old = released(COMMIT, tmp_path_factory)
@@ -144,7 +144,7 @@ def test_a_history_fails_if_new_nodes_write_what_old_ones_misread(part, case, tm
         play(of_part(part, "HISTORIES")[case.history], old, new, tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_node_refuses_to_start_with_the_code_of_another_source(tmp_path, tmp_path_factory):
     old = released(COMMIT, tmp_path_factory)
     child = old.child("old", our_program("cli.main", "--version"), tmp_path / "log")

@@ -73,7 +73,7 @@ def test_each_setting_that_is_said_to_work_is_read(row):
     assert {(table, name) for table, reads in about(row).TABLES.items() for name in unread(source, reads)} == set()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_the_log_names_each_option_without_effect(row):
     table = options_of(row)
@@ -94,7 +94,7 @@ def test_an_option_without_effect_protects_nothing(row):
     assert suspects - excused(suspects, about(row).HARMLESS) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_a_protection_that_is_missing_refuses_the_start_and_says_why(row):
     table = options_of(row)
@@ -121,7 +121,7 @@ def test_a_server_says_which_settings_its_clients_change(row):
     assert isinstance(about(row).RUNNING, dict)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("row", "table"), RUNNING.values(), ids=RUNNING)
 def test_a_changed_setting_is_read_or_named_and_the_server_starts_on_what_it_saved(row, table):
     with (table.fixture or row.fixture)(REQUIRED.get(row.name)) as server:
@@ -138,7 +138,7 @@ def test_a_changed_setting_is_read_or_named_and_the_server_starts_on_what_it_sav
         assert "Traceback" not in server.log
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_server
 def test_a_server_starts_on_the_example_that_it_prints(row):
     printed = CliRunner().invoke(main, [row.name, "example"])

@@ -111,13 +111,13 @@ def test_a_graceful_shutdown_and_restart_loses_nothing(case):
     assert list(violations(case)) == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_lab_loses_nothing_when_its_machine_shuts_down(tmp_path):
     laptop.check_shutdown(Source(ROOT), tmp_path, laptop.SERVERS)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_the_contract_catches_a_fork_server_that_dies_first(tmp_path, tmp_path_factory):
     bug = Change(forker.next_child, "signal.SIG_BLOCK, SHUTDOWN_SIGNALS", "signal.SIG_BLOCK, []")

@@ -39,7 +39,7 @@ def test_a_disk_that_fills_up_midway_tells_how_much_went_in(tmp_path, monkeypatc
     assert file.append(b"0123456789") == 7
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lock_of_another_process_is_respected(tmp_path):
     path = str(tmp_path / "lock")
     hold = (
@@ -57,7 +57,7 @@ def test_a_lock_of_another_process_is_respected(tmp_path):
     RealDisk().lock(path).close()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", ["flock", "lockf"])
 def test_both_kinds_of_locks_are_held_and_respected(tmp_path, kind):
     """Java's FileChannel.lock takes a POSIX lock, which flock does not see."""
@@ -80,7 +80,7 @@ def test_both_kinds_of_locks_are_held_and_respected(tmp_path, kind):
     RealDisk().lock(str(path)).close()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_second_attempt_in_the_same_process_does_not_loosen_the_lock(tmp_path):
     path = str(tmp_path / "lock")
     lock = RealDisk().lock(path)

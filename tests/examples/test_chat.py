@@ -13,7 +13,7 @@ from starlette.testclient import WebSocketDenialResponse
 from examples.chat.chat import accounts, inboxes
 from examples.chat.chat.app import create_app
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 PASSWORD = "a long password"
 

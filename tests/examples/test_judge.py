@@ -9,7 +9,7 @@ from fastapi.testclient import TestClient
 from examples.judge.judge import broker, web, worker
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @contextmanager

@@ -17,7 +17,7 @@ from examples.orders.orders import orders, payments, process, stock, view
 from examples.orders.orders.messages import Message, Order
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 class Shop:

@@ -14,7 +14,7 @@ from examples.orders.orders import orders, payments, stock, view
 from mini_infra.testing import simulated
 from tests.effort import THOROUGH
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 SERVICES = {"orders": orders, "payments": payments, "stock": stock, "view": view}
 
 

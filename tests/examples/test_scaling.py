@@ -56,7 +56,7 @@ def test_the_lab_accepts_the_files_of_each_step(folder):
         assert set(read_project(folder / "mini.toml").chosen) == set(tables), step
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_each_step_is_typed_and_formatted(tmp_path):
     for name, step in all_steps().items():
         for file, text in step.files.items():

@@ -24,7 +24,7 @@ def shorten(browser, url=LONG, **more):
     return browser.post("/links", json={"url": url, **more})
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_link_comes_from_the_store_and_then_from_the_cache(browser, redis_client):
     for ids in "range", "snowflake":
         code = shorten(browser, ids=ids).json()["code"]
@@ -33,7 +33,7 @@ def test_a_link_comes_from_the_store_and_then_from_the_cache(browser, redis_clie
         assert 0 < redis_client.ttl(f"link:{code}") <= 60
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_burst_waits_for_the_cache_and_spares_the_store(redis_url, redis_client, monkeypatch):
     monkeypatch.setattr("examples.shortener.shortener.links.CACHE_TIMEOUT_SECONDS", 60)
     monkeypatch.setattr("examples.shortener.shortener.links.POOL_WAIT_SECONDS", 60)
@@ -42,7 +42,7 @@ async def test_a_burst_waits_for_the_cache_and_spares_the_store(redis_url, redis
         assert set(await asyncio.gather(*(links.find("1000000") for _ in range(300)))) == {(LONG, "cache")}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_head_is_answered_like_get(browser):
     code = shorten(browser).json()["code"]
     assert browser.head(f"/{code}").headers["Location"] == LONG
@@ -50,14 +50,14 @@ def test_head_is_answered_like_get(browser):
     assert statuses == [200, 200, 200, 404]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_miss_is_not_cached(browser):
     assert browser.get("/1000000").status_code == 404
     assert shorten(browser).json()["code"] == "1000000"
     assert browser.get("/1000000").status_code == 302
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_it_works_without_its_cache_and_says_503_without_its_store(browser, mini_redis, mini_kv):
     mini_redis.kill()
     code = shorten(browser).json()["code"]
@@ -68,7 +68,7 @@ def test_it_works_without_its_cache_and_says_503_without_its_store(browser, mini
     assert browser.get(f"/{code}").status_code == 302
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_only_http_and_https_are_shortened_and_only_twenty_a_minute(browser):
     for url in "javascript:alert(1)", " JavaScript://x/%0aalert(1)", "data:text/html,x", "//example.org", "http://", "":
         assert shorten(browser, url).status_code == 422

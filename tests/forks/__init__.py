@@ -1,4 +1,4 @@
-"""Lets a slow test start our programs as forks, because most of the CPU time of a short-lived server goes into imports.
+"""Lets the tier `processes` start our programs as forks, because a short-lived server spends most of its time on imports.
 
     test process ── Popen ──▶ fork server ── fork ──▶ a process that exits at once ── fork ──▶ the program
           ▲                                                                                        │

@@ -1,4 +1,4 @@
-"""Which programs of a slow test are forked, and what their fork servers import.  Each kind of program has its own."""
+"""Which programs of a test are forked, and what their fork servers import.  Each kind of program has its own."""
 
 import os
 import re
@@ -107,7 +107,7 @@ def pids():
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item):
-    if sys.platform != "linux" or tier_of_test(item) != "slow":
+    if sys.platform != "linux" or tier_of_test(item) != "processes":
         return (yield)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(subprocess, "_fork_exec", fork_or_exec)

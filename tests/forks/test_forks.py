@@ -43,7 +43,7 @@ def test_each_module_that_a_fork_server_imports_exists():
     assert [name for name in names if not find_spec(name)] == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_fork_has_the_state_of_a_new_python_and_an_unusual_call_starts_a_new_one(tmp_path):
     new, is_fork = state_of(tmp_path, preexec_fn=os.getpid)
@@ -51,7 +51,7 @@ def test_a_fork_has_the_state_of_a_new_python_and_an_unusual_call_starts_a_new_o
     assert state_of(tmp_path) == (new, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_fork_can_be_paused_and_killed(tmp_path):
     child = Child("sleeper", as_redis("import signal; signal.pause()"), tmp_path / "log")
@@ -62,14 +62,14 @@ def test_a_fork_can_be_paused_and_killed(tmp_path):
     assert child.exit_code == -signal.SIGKILL
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_fork_prints_the_warnings_of_pythons_finalisation():
     code = "import miniredis\nasync def forgotten(): pass\nminiredis.kept = forgotten()"
     assert "was never awaited" in subprocess.run(as_redis(code), capture_output=True, text=True).stderr
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @only_linux
 def test_a_fork_has_its_own_slow_disk_whatever_was_forked_before(tmp_path):
     code = "import os, time; file = open('file', 'w'); began = time.time(); os.fsync(file); print(time.time() - began)"
@@ -80,7 +80,7 @@ def test_a_fork_has_its_own_slow_disk_whatever_was_forked_before(tmp_path):
         assert float(fsync_s) >= delay_ms / 1000
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_nodes_of_a_cluster_can_have_different_hash_secrets(tmp_path):
     (tmp_path / "node.py").write_text("print(hash('key'))")
     source = Source(tmp_path, varies_hashes=True)

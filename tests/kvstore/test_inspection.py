@@ -10,7 +10,7 @@ from tooling.processes.kv import Cluster
 from tooling.status.kv import locate, read
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_hints_siblings_and_trees_that_differ_can_be_seen(tmp_path):
     def screen(line, on):
         ports = ",".join(str(cluster.ports[name].http) for name in on)

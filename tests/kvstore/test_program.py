@@ -62,7 +62,7 @@ def refused(folder, *words):
     return ended.returncode, ended.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_node_that_cannot_be_a_member_says_why_and_leaves_the_ring_as_it_was(tmp_path):
     with Cluster(tmp_path, 1) as cluster:
         ports = cluster.ports["n1"]
@@ -79,7 +79,7 @@ def test_a_node_that_cannot_be_a_member_says_why_and_leaves_the_ring_as_it_was(t
         assert cluster.stats("n1")["ring_version"] == 1
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_data_without_its_state_is_refused(tmp_path):
     state = shutil.copytree(FORMAT_1, tmp_path / "n1") / "node.state"
     state.write_bytes(state.read_bytes()[:-1])
@@ -88,7 +88,7 @@ def test_data_without_its_state_is_refused(tmp_path):
     assert "has data but no node.state" in refused(state.parent)[1]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_copied_folder_does_not_join_its_running_original(tmp_path):
     with Cluster(tmp_path, 1) as cluster:
         shutil.copytree(tmp_path / "n1", tmp_path / "copy")
@@ -96,7 +96,7 @@ def test_a_copied_folder_does_not_join_its_running_original(tmp_path):
         assert (code, "This folder is a copy, and the original n1 runs" in log) == (1, True), log
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_old_folder_that_lacks_a_data_file_is_refused_with_the_flag_that_opens_it(tmp_path):
     (shutil.copytree(FORMAT_1, tmp_path / "n1") / "bitcask" / "00000002.data").unlink()
     code, log = refused(tmp_path / "n1")
@@ -105,7 +105,7 @@ def test_an_old_folder_that_lacks_a_data_file_is_refused_with_the_flag_that_open
         assert cluster.stats("n1")["damaged_records"] == 1
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_folder_of_format_1_opens_whole_and_its_node_can_hand_everything_over(tmp_path):
     shutil.copytree(FORMAT_1, tmp_path / "n1")
     cluster, admin = Cluster(tmp_path, 2), free_port()
@@ -130,7 +130,7 @@ def test_a_folder_of_format_1_opens_whole_and_its_node_can_hand_everything_over(
     assert cluster.tracebacks() == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_request_with_a_timeout_ends_while_a_replica_is_frozen(tmp_path):
     with Cluster(tmp_path, 2, ["--failure-timeout", "600", "--request-timeout", "600"]) as cluster:
         cluster.children["n2"].pause()

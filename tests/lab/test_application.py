@@ -156,7 +156,7 @@ def test_each_folder_of_the_examples_is_listed():
 # Running
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_two_labs_of_a_project_each_have_their_own_service_behind_their_own_balancer(mini, tmp_path, monkeypatch):
     write_shop(tmp_path)
     (tmp_path / "below").mkdir()
@@ -188,7 +188,7 @@ def test_two_labs_of_a_project_each_have_their_own_service_behind_their_own_bala
     until(lambda: {get(rows["lb"]["url"])["MINI_NODE"] for _ in range(4)} == {"web-1"})
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_balancers_stand_before_each_other_and_their_links_can_be_cut(mini, tmp_path):
     write_shop(tmp_path)
     (tmp_path / "edge.toml").write_text(EDGE_TOML)
@@ -216,7 +216,7 @@ def test_balancers_stand_before_each_other_and_their_links_can_be_cut(mini, tmp_
     assert re.findall(r"Asked (\w+) to stop", events)[-3:] == ["front", "edge", "lb"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_experiment_sends_nothing_to_a_service_of_the_users_although_the_demo_backends_run(mini, tmp_path):
     write_shop(tmp_path)
     with open("mini.toml", "a") as file:
@@ -226,7 +226,7 @@ def test_an_experiment_sends_nothing_to_a_service_of_the_users_although_the_demo
     assert not Path("posted").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_children_of_a_command_share_its_fate(mini, tmp_path):
     (tmp_path / "mini.toml").write_text(command("worker", "-c", PARENT))
 
@@ -255,7 +255,7 @@ def test_the_children_of_a_command_share_its_fate(mini, tmp_path):
     until(lambda: all(map(has_ended, processes)))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_command_behind_a_shell_finishes_its_shutdown_while_the_servers_still_run(mini, tmp_path):
     (tmp_path / "worker.py").write_text(
         "import os, signal, socket, time\n"
@@ -274,7 +274,7 @@ def test_a_command_behind_a_shell_finishes_its_shutdown_while_the_servers_still_
     assert "has reached redis" in mini("logs worker")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_keeps_its_ports_while_they_are_free(mini, tmp_path):
     (tmp_path / "web.py").write_text(WEB)
     (tmp_path / "mini.toml").write_text(command("web", "web.py", "{port}"))
@@ -292,7 +292,7 @@ def test_a_lab_keeps_its_ports_while_they_are_free(mini, tmp_path):
     assert port_of_a_start() == second
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("verb", ["run", "trace --no-browser"])
 def test_a_run_and_a_trace_start_the_same_file(tmp_path, verb):
     write_shop(tmp_path)
@@ -303,7 +303,7 @@ def test_a_run_and_a_trace_start_the_same_file(tmp_path, verb):
     assert '"MINI_NODE": "web-2"' in ran.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_trace_draws_a_request_on_the_link_of_a_balancer_once(tmp_path):
     (tmp_path / "mini.toml").write_text('[edge]\nkind = "lb"\nconfig = "edge.toml"\nlinks = ["lb"]\n')
     (tmp_path / "edge.toml").write_text(EDGE_TOML)
@@ -313,7 +313,7 @@ def test_a_trace_draws_a_request_on_the_link_of_a_balancer_once(tmp_path):
     assert ran.stderr.count("GET /once") == 3, ran.stderr  # to the edge, to lb, and to a demo backend
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_fixture_takes_the_same_lb_toml(mini, tmp_path, mini_lb):
     write_shop(tmp_path)
     ports = {name: row["port"] for name, row in mini.rows(f"{UP} --port redis=0 web").items()}
@@ -323,7 +323,7 @@ def test_the_fixture_takes_the_same_lb_toml(mini, tmp_path, mini_lb):
         mini_lb(config="lb.toml", ports={"redis": 1, "web-1": 2})
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_copy_of_an_example_runs_under_any_name(mini, tmp_path, monkeypatch):
     shutil.copytree(SOURCES / "chat", tmp_path / "mine")
     monkeypatch.chdir(tmp_path / "mine")

@@ -204,7 +204,7 @@ def test_a_mistake_is_reported_with_its_line(content, message):
         read_project(Path("mini.toml"))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_balances_at_layer_4_and_limits_by_the_rules_of_its_project(mini):
     Path("mine.toml").write_text(RULES)
     Path("mini.toml").write_text(

@@ -12,7 +12,7 @@ from tooling.processes.kafka import brokers_alive
 from tooling.processes.kv import stats_at
 from tooling.processes.lb import http_status
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 TIMEOUT_S = 60
 

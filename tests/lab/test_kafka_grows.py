@@ -49,7 +49,7 @@ def producing(address):
         assert unsent.result() == 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_broker_joins_gets_its_share_and_the_first_is_emptied(mini):
     def survey(words=""):
         return json.loads(mini(f"kafka rebalance --json {words}"))

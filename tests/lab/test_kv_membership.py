@@ -44,7 +44,7 @@ async def terminate(supervisor, name):
     await eventually(lambda: not member.expected)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_the_next_lab_starts_the_added_nodes_that_were_killed_and_not_the_one_that_has_left(tmp_path):
     async with lab(tmp_path, CLUSTER) as (supervisor, _):
         answer = await supervisor.act("start", "kv-3 kv-4 kv-5")
@@ -58,7 +58,7 @@ async def test_the_next_lab_starts_the_added_nodes_that_were_killed_and_not_the_
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_beside_ports_that_the_kernel_has_chosen_an_added_node_takes_none_that_is_kept_for_another(tmp_path):
     async with lab(tmp_path, CLUSTER) as (supervisor, _):
         kept = {port + 2 for port in supervisor.members["kv-1"].ports().values()}
@@ -68,7 +68,7 @@ async def test_beside_ports_that_the_kernel_has_chosen_an_added_node_takes_none_
         assert kept.isdisjoint(supervisor.members["kv-3"].ports().values())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_an_added_node_that_joins_again_keeps_its_mark_if_the_watch_sees_it_refuse_its_old_folder(
     tmp_path, monkeypatch
 ):
@@ -90,7 +90,7 @@ async def test_an_added_node_that_joins_again_keeps_its_mark_if_the_watch_sees_i
         assert (supervisor.members["kv-3"].has_left, supervisor.lab.added_mark("kv-3").exists()) == (False, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_node_that_has_left_or_was_removed_is_no_fault(tmp_path, mini):
     async def obstacle():
         loops = (await supervisor.act("traffic", "check"))["traffic"]["loops"]

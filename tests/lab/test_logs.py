@@ -60,7 +60,7 @@ def test_an_event_is_one_line_in_a_pipe_and_is_wrapped_in_a_terminal(mini, logs,
     assert 70 < max(map(len, format_event(event, 7).splitlines())) <= 80
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_events_end_quietly_if_there_is_no_standard_output(logs):
     (logs / "kv-2.log").write_text(line(4, "suspects kv-1", "suspected"))
     command = shlex.join(our_program("cli.main", "events", "--data", str(logs.parent)))

@@ -107,7 +107,7 @@ def test_another_program_on_the_usual_port_is_named_with_the_option():
         assert not list(notices([rows[0] | {"port": port}], {"redis": port}))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mini_up_warns_of_what_it_does_not_honour_and_its_commands_use_the_login(mini, monkeypatch):
     monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "ann")
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -127,7 +127,7 @@ def test_mini_up_warns_of_what_it_does_not_honour_and_its_commands_use_the_login
     assert "rabbit: Not applied, because the folder has its users already" in mini.run("up -d --port page=0").stderr
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_replica_joins_its_running_master(mini):
     def replica(name, more=""):
         return f'[{name}]\nkind = "redis"\nlines = ["replicaof 127.0.0.1 {{db.port}}", "{more}"]\n'
@@ -157,7 +157,7 @@ def test_a_replica_joins_its_running_master(mini):
     assert "which have started apart" in mini.refusal(UP)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_replica_does_not_join_a_master_that_has_started_without_a_kind(mini):
     write("[redis]\nport = 0\n")
     mini(UP)

@@ -93,7 +93,7 @@ def test_a_named_replica_leads_to_the_tour_of_its_kind(data, monkeypatch):
     assert tour_line(servers).endswith(" book miniredis/README.md")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("flags", [[], ["--detach"]])
 def test_up_names_the_tour_below_the_dashboard(mini, flags):
     terminal, its_end = pty.openpty()

@@ -210,7 +210,7 @@ def test_each_view_has_its_drawing():
     assert {path.stem for path in (routes.STATIC / "views").iterdir()} == {"stack", *readers.READERS}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_up_prints_the_address_keeps_it_private_and_open_finds_it(tmp_path, monkeypatch):
     mini = Terminal(variables={"MINI_DATA": str(tmp_path), "DISPLAY": ":0"})
     opened = []

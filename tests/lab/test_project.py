@@ -18,7 +18,7 @@ from tooling.processes.child import environment, free_ports, our_program
 from tooling.processes.redis import redis_answers
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_grows_is_found_from_below_and_ends_with_its_folder(mini, tmp_path, monkeypatch):
     data = tmp_path / "data"
     data.mkdir()
@@ -60,7 +60,7 @@ def test_a_lab_grows_is_found_from_below_and_ends_with_its_folder(mini, tmp_path
     assert not data.exists()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_verbs_find_a_cluster_that_runs_alone(mini):
     words = "kafka", "cluster", "--brokers=1", f"--base-port={free_ports(0, 2)}"
     with subprocess.Popen(our_program("cli.main", *words), env=environment(), stdout=subprocess.DEVNULL) as cluster:
@@ -72,7 +72,7 @@ def test_the_verbs_find_a_cluster_that_runs_alone(mini):
             cluster.terminate()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_kafka_cluster_that_runs_alone_grows_by_brokers_and_keeps_its_topics(mini):
     base_port = free_ports(0, 4)
     at = f"--bootstrap-server 127.0.0.1:{base_port}"
@@ -103,7 +103,7 @@ queues.jobs = { arguments = { x-max-length = 5 } }
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mini_toml_names_servers_settings_topics_and_queues(mini):
     Path("mini.toml").write_text(PROJECT)
     rows = mini.rows("up -d")

@@ -26,7 +26,7 @@ def publish(channel, confirmed, stopping):
         confirmed.append(len(confirmed))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_follower_takes_over_and_no_confirmed_message_is_lost(mini):
     def cluster():
         return json.loads(mini("rabbit status --json"))["cluster"]

@@ -25,7 +25,7 @@ async def statuses(port, times):
     return [await asyncio.to_thread(one) for _ in range(times)]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_its_state_is_in_redis_and_outlives_it_while_rules_count_locally(tmp_path):
     redis, ratelimit = (next(one for one in SERVERS if one.name == name) for name in ("redis", "ratelimit"))
     (tmp_path / "ratelimit").mkdir()

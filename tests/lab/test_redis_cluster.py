@@ -44,7 +44,7 @@ def test_nodes_conf_gets_the_new_ports_of_the_lab_s_nodes_and_keeps_those_of_oth
     assert (tmp_path / "slave" / "nodes.conf").read_text() == lines("3@4", "7@8", "slave")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_cluster_keeps_its_keys_through_a_resharding_a_failover_a_wipe_and_other_ports(mini):
     def roles():
         names = {row["address"]: name for name, row in mini.rows().items()}

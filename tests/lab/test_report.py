@@ -16,7 +16,7 @@ from tests.waiting import until
 from tooling.processes.child import ChildError, environment, our_program
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_real_chaos_test_has_its_faults_and_its_rate_in_the_report(tmp_path):
     file = tmp_path / "report.json"
     result = CliRunner().invoke(
@@ -78,7 +78,7 @@ def test_a_chaos_test_that_breaks_off_says_what_it_has_lost_so_far_and_never_tha
     assert sum(rate["lost"] for rate in seen[1]["timeline"]["rates"]) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
 def test_a_chaos_test_whose_terminal_is_closed_leaves_an_unfinished_report_and_no_folder(tmp_path, number):
     (temporary := tmp_path / "tmp").mkdir()

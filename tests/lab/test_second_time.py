@@ -29,7 +29,7 @@ def freeze_a_restarted_redis(mini):
     return mini.rows("pause redis")["redis"]["pid"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_closed_terminal_stops_the_lab_gracefully_also_with_a_frozen_node(mini, tmp_path):
     terminal, its_end = pty.openpty()
     lab = subprocess.Popen(our_program("cli.main", *UP.split()), stdout=its_end, stderr=its_end, env=environment())
@@ -45,7 +45,7 @@ def test_a_closed_terminal_stops_the_lab_gracefully_also_with_a_frozen_node(mini
     assert not runs(pid) and not (tmp_path / "data" / control.SOCKET).exists()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_a_killed_lab_takes_a_frozen_node_along_and_starts_again(mini, tmp_path, is_restarted):
     mini(f"{UP} -d")
@@ -55,7 +55,7 @@ def test_a_killed_lab_takes_a_frozen_node_along_and_starts_again(mini, tmp_path,
     assert mini.rows(f"{UP} -d")["redis"]["state"] == "running"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_failed_start_names_the_process_that_holds_the_folder(mini, tmp_path):
     (folder := tmp_path / "data" / "redis").mkdir(parents=True)
     stranger = Child("stranger", redis_command(port := free_port(), folder), tmp_path / "stranger.log")
@@ -67,7 +67,7 @@ def test_a_failed_start_names_the_process_that_holds_the_folder(mini, tmp_path):
         stranger.kill()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_port_tells_where_the_labs_redis_is_if_another_has_the_usual_one(mini):
     assert "no lab runs in" in mini.refusal("port redis")
     with socket.create_server(("127.0.0.1", 0)) as other:
@@ -78,14 +78,14 @@ def test_port_tells_where_the_labs_redis_is_if_another_has_the_usual_one(mini):
     assert "Did you mean 'redis'?" in mini.refusal("port reddis")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_port_lists_the_nodes_if_it_is_given_a_cluster(mini):
     port = mini.rows("up -d demo --port demo=0 --port page=0")["demo-2"]["port"]
     assert "Name one: demo-1, demo-2, demo-3." in mini.refusal("port demo")
     assert mini("port demo-2") == f"{port}\n"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_action_that_changes_nothing_says_so_and_is_no_event(mini):
     mini("up -d demo --port demo=0 --port page=0")
     assert mini("resume demo-1") == "demo-1: not paused, so there is nothing to resume\n"
@@ -96,7 +96,7 @@ def test_an_action_that_changes_nothing_says_so_and_is_no_event(mini):
     assert [event["kind"] for event in mini.events()] == ["started", "paused", "cut", "slowed", "resumed"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lone_broker_says_that_it_waits_and_serves_once_a_second_one_runs(mini):
     mini("up -d kafka --port kafka=0 --port page=0")
     mini("kill kafka-1")
@@ -112,7 +112,7 @@ def test_a_lone_broker_says_that_it_waits_and_serves_once_a_second_one_runs(mini
     mini("wait kafka-1 kafka-3")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_lab_in_the_background_shows_commands_as_the_user_has_typed_them(mini, tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "argv", [str(tmp_path / "bin" / "mini")])
     mini(f"{UP} -d")
@@ -127,7 +127,7 @@ def test_down_says_that_its_folder_does_not_exist(mini):
     assert "that folder does not exist" in mini("down --data dtaa")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_make_installs_again_in_a_clone_that_was_copied_or_moved(tmp_path):
     def installs(clone):
         return "pip install" in subprocess.check_output(["make", "--dry-run", "-C", clone, "up"], text=True)
@@ -144,7 +144,7 @@ def test_make_installs_again_in_a_clone_that_was_copied_or_moved(tmp_path):
     assert installs(first.rename(tmp_path / "moved"))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_server_that_is_added_later_imports_the_source_again(mini, tmp_path, monkeypatch):
     module = tmp_path / "sitecustomize.py"
     module.touch()

@@ -95,7 +95,7 @@ def test_a_setting_of_a_topic_is_applied_only_if_it_is_known_to_lose_nothing(key
     assert is_safe(key, had, wanted) == is_applied
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_edited_topic_grows_and_the_named_commands_make_the_other_changes(mini):
     def start(entry):
         mini("down")

@@ -30,7 +30,7 @@ def broken(port, directory):
     return [sys.executable, "-c", "raise SystemExit('the cellar is flooded')"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_it_says_where_to_connect_and_what_to_type_and_cleans_up(tmp_path):
     async with lab(tmp_path) as (supervisor, said):
         member = supervisor.members["redis"]
@@ -45,7 +45,7 @@ async def test_it_says_where_to_connect_and_what_to_type_and_cleans_up(tmp_path)
     assert (tmp_path / "redis" / "appendonlydir").is_dir()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_server_may_have_further_ports_that_are_told_to_it_and_to_the_reader(tmp_path):
     seen = []
 
@@ -65,7 +65,7 @@ async def test_a_server_may_have_further_ports_that_are_told_to_it_and_to_the_re
             assert f"see {seen[0]}" in said[-1]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_taken_port_is_said_and_the_next_one_used(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -77,7 +77,7 @@ async def test_a_taken_port_is_said_and_the_next_one_used(tmp_path):
             assert f"redis: port {port} is taken, using {used}" in said
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_port_lost_between_noting_and_binding_is_tried_again(tmp_path):
     """The child exits 2 the first time."""
 
@@ -92,7 +92,7 @@ async def test_a_port_lost_between_noting_and_binding_is_tried_again(tmp_path):
         assert peers.redis_answers(supervisor.members["redis"].port)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("lost", ["port", "admin"])
 async def test_a_node_is_not_ready_while_another_program_answers_on_its_port(tmp_path, lost):
     taken, questions = [], []
@@ -115,7 +115,7 @@ async def test_a_node_is_not_ready_while_another_program_answers_on_its_port(tmp
     assert answer["servers"][0]["state"] == "starting"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("error", [None, psutil.AccessDenied()])
 async def test_a_node_becomes_ready_on_a_system_that_hides_sockets(tmp_path, monkeypatch, error):
     monkeypatch.setattr(psutil.Process, "net_connections", Mock(return_value=[], side_effect=error))
@@ -123,7 +123,7 @@ async def test_a_node_becomes_ready_on_a_system_that_hides_sockets(tmp_path, mon
         assert supervisor.members["redis"].ready
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("linux", sorted({LINUX, False}))
 async def test_a_lab_leaves_the_port_of_another_lab_alone_while_nothing_listens_there(tmp_path, monkeypatch, linux):
     monkeypatch.setattr("lab.ports.LINUX", linux)
@@ -136,7 +136,7 @@ async def test_a_lab_leaves_the_port_of_another_lab_alone_while_nothing_listens_
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_an_ephemeral_port_is_reserved_before_its_node_starts_even_if_it_was_asked_for(tmp_path, monkeypatch):
     """A node that is added to a cluster asks for the port after the others, which the kernel may have chosen."""
     monkeypatch.setattr("tooling.processes.child._hold_back", lambda probe: None)
@@ -155,7 +155,7 @@ async def test_an_ephemeral_port_is_reserved_before_its_node_starts_even_if_it_w
     assert refusals == [errno.EADDRINUSE]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_each_verb_that_starts_a_dead_node_names_the_port_that_it_has_lost(tmp_path):
     async with lab(tmp_path) as (supervisor, _):
         await asked(tmp_path, "kill", "redis")
@@ -165,7 +165,7 @@ async def test_each_verb_that_starts_a_dead_node_names_the_port_that_it_has_lost
                 assert not answer["ok"] and f"another program has taken its port {port};" in answer["text"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_from_a_second_terminal_pause_resume_kill_start_stop(tmp_path):
     async with lab(tmp_path) as (supervisor, _):
         member = supervisor.members["redis"]
@@ -183,7 +183,7 @@ async def test_from_a_second_terminal_pause_resume_kill_start_stop(tmp_path):
         assert (await asked(tmp_path, "stop", "redis"))["text"] == "redis: gone, exit code 0"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "action, name, answer",
     [
@@ -202,7 +202,7 @@ async def test_a_request_that_makes_no_sense_is_answered_with_the_reason(tmp_pat
         assert (reply["ok"], reply["text"]) == (False, answer)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_server_that_gets_ready_after_its_deadline_is_running(tmp_path):
     async with lab(tmp_path) as (supervisor, _):
         member = supervisor.members["redis"]
@@ -213,7 +213,7 @@ async def test_a_server_that_gets_ready_after_its_deadline_is_running(tmp_path):
         await eventually(lambda: member.state == "running")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_server_that_dies_is_reported_with_its_last_lines(tmp_path):
     async with lab(tmp_path) as (supervisor, said):
         os.kill(supervisor.members["redis"].child.pid, signal.SIGKILL)
@@ -224,7 +224,7 @@ async def test_a_server_that_dies_is_reported_with_its_last_lines(tmp_path):
         assert report.endswith("`mini start redis` starts it again")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_ps_shows_the_broken_invariant_that_has_stopped_a_node(tmp_path, capsys):
     line = "2026-01-01 00:00:00.000 error raft: Two leaders [broken invariant, raft/node.py:1]"
     async with lab(tmp_path) as (supervisor, _):
@@ -233,7 +233,7 @@ async def test_ps_shows_the_broken_invariant_that_has_stopped_a_node(tmp_path, c
     assert capsys.readouterr().out.endswith("\nredis: Two leaders\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_server_that_does_not_start_ends_the_lab_with_its_own_words(tmp_path):
     said = []
     code = await Supervisor(tmp_path, (entry(), entry("cellar", broken)), say=said.append).run()
@@ -242,7 +242,7 @@ async def test_a_server_that_does_not_start_ends_the_lab_with_its_own_words(tmp_
     assert said[-1] == "all stopped"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_servers_are_starting_until_they_answer_and_an_interrupted_start_is_not_ready(tmp_path):
     said, silent = [], dataclasses.replace(entry(), answers=lambda port: False)
     second = dataclasses.replace(entry("second"), beside=("redis",))
@@ -254,7 +254,7 @@ async def test_servers_are_starting_until_they_answer_and_an_interrupted_start_i
     assert said == ["redis, second: starting ...", "redis: stopping ...", "all stopped"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_second_lab_in_the_same_folder_is_refused(tmp_path):
     async with lab(tmp_path):
         with pytest.raises(control.AlreadyRunning, match=rf"runs already in .* \(pid {os.getpid()}\)"):
@@ -262,7 +262,7 @@ async def test_a_second_lab_in_the_same_folder_is_refused(tmp_path):
         assert (await asked(tmp_path, "ps"))["ok"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_socket_left_by_a_dead_lab_is_no_obstacle(tmp_path):
     with socket.socket(socket.AF_UNIX) as left_behind:
         left_behind.bind(str(tmp_path / control.SOCKET))
@@ -272,14 +272,14 @@ async def test_a_socket_left_by_a_dead_lab_is_no_obstacle(tmp_path):
         assert (await asked(tmp_path, "ps"))["ok"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_folder_deeper_than_a_socket_address_is_long(tmp_path):
     deep = tmp_path / ("d" * 60) / ("e" * 60)
     async with lab(deep):
         assert (await asked(deep, "ps"))["ok"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_server_of_several_nodes_starts_together_and_stops_one_by_one(tmp_path):
     kafka = next(server for server in SERVERS if server.name == "kafka")
     async with lab(tmp_path, kafka, ports={"kafka": 0}) as (supervisor, said):
@@ -321,7 +321,7 @@ sys.exit(asyncio.run(Supervisor(Path(sys.argv[1]), (entry(),)).run()))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_stops_every_child_gracefully(tmp_path, number):
     outer = Child("lab", [sys.executable, "-c", PROGRAM, str(tmp_path / "data")], tmp_path / "lab.log")

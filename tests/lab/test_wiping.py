@@ -98,7 +98,7 @@ async def test_a_redis_is_wiped_only_beside_one_master_and_its_replica_and_keeps
     assert (lab.data / "ha-1.wiped-1" / "records").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_wiped_kafka_node_is_refilled(mini):
     Path("mini.toml").write_text("[kafka]\nport = 0\ntopics.orders = { partitions = 1 }")
     mini("up -d --port page=0")

@@ -18,7 +18,7 @@ def ask(port, request):
         return response.status, response.getheader("Cache-Control")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_one_backend_answers_500_between_fail_and_recover_but_stays_healthy(tmp_path):
     sick, other = distinct_ports(2)
     fine = (200, "no-store")

@@ -21,7 +21,7 @@ from tooling.processes.lb import (
 )
 from tooling.processes.redis import mini_redis
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture(scope="module")

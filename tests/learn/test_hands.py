@@ -21,7 +21,7 @@ def steps_of(chapter):
     return [(line.partition("  # ")[0].strip(), line.partition("  # ")[2], shown) for line, _, shown in steps]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("chapter", list(filter(steps_of, CHAPTERS)), ids=lambda path: path.name)
 def test_the_sessions_of_a_chapter_go_as_shown(chapter, tmp_path):
     learner = Learner(tmp_path)

@@ -130,7 +130,7 @@ def test_the_picture_has_all_its_rows():
     assert [label for label in ROWS if f">{label}<" not in PICTURE.read_text()] == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_chapter_goes_as_shown(tmp_path):
     with closing(WikiLearner(tmp_path)) as learner:
         if not THOROUGH:

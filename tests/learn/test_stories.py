@@ -17,7 +17,7 @@ def exercises():
             yield pytest.param(mark["server"], mark["name"], re.findall(r'"(.+?)"', answer), id=mark["name"])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("server", "bug", "quoted"), list(exercises()))
 def test_a_story_has_the_words_that_its_answer_quotes(server, bug, quoted):
     result = CliRunner().invoke(main, ["simulate", server, "--bug", bug, "--story"], catch_exceptions=False)

@@ -48,7 +48,7 @@ def test_each_block_of_a_guide_has_a_mark_or_is_output(guide):
     assert unmarked == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("guide", FOLLOWED, ids=name_of)
 def test_a_guide_goes_as_shown(guide, tmp_path):
     with closing(GuideReader(tmp_path)) as reader:

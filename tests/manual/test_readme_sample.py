@@ -12,4 +12,4 @@ def test_the_stock_survives_a_crash(mini_redis):
     assert client.get("stock") == b"7"
 
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes

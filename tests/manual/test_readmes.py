@@ -203,7 +203,7 @@ def environment() -> dict[str, str]:
     return {**os.environ, "PYTHONPATH": str(ROOT)}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("code", "printed"), blocks("python", "run"))
 def test_a_program_prints_what_is_shown(code, printed, tmp_path):
     ended = subprocess.run(

@@ -28,7 +28,7 @@ def printing(script, lines, exit_code=0):
     return f"python -S {script}"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("lines", "exit_code", "reason"),
     [

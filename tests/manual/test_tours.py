@@ -197,7 +197,7 @@ def touring(folder):
     assert set(os.listdir(folder)) - files_before == {"data"}, "git ignores that folder"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("server", TOURS)
 def test_a_tour_goes_as_shown(server, tmp_path):
     with touring(tmp_path) as tourist:
@@ -205,7 +205,7 @@ def test_a_tour_goes_as_shown(server, tmp_path):
             tourist.type(*step)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("page", list(filter(sessions_of, PAGES)), ids=name_of)
 def test_the_sessions_of_a_page_go_as_shown(page, reader):
     reader.put_mini_on_the_path(page != ROOT / "README.md")  # only that page begins with a fresh clone

@@ -71,7 +71,7 @@ def read_by_kio(schema, data: bytes, position: int) -> int:
     return position + size
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("theme", THEMES)
 def test_our_broker_answers_as_apache_kafka_did_but_for_the_listed_differences(theme):
     story = THEMES[theme]

@@ -69,7 +69,7 @@ class Started:
         self.child.wait_ready(lambda: rabbit_answers(self.peer.port))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_what_survives_a_restart_of_rabbitmq_survives_one_of_ours() -> None:
     """Over sockets, and with the management API in the place of an operator."""
     management_port = free_port()

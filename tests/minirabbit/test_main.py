@@ -23,7 +23,7 @@ def channel_to(port):
     return pika.BlockingConnection(parameters).channel()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_confirmed_messages_survive_a_kill_and_say_that_they_may_come_twice():
     with mini_rabbit() as peer:
         channel = channel_to(peer.port)
@@ -41,7 +41,7 @@ def test_confirmed_messages_survive_a_kill_and_say_that_they_may_come_twice():
         channel.connection.close()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_rabbitmqs_variables_replace_the_user_guest(tmp_path):
     port = free_port()
     words = ("--port", str(port), "--management-port", "none", "--dir", "")
@@ -87,7 +87,7 @@ def run(tmp_path, *words):
     return child.exit_code, child.last_lines().splitlines()[-1]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_taken_port_ends_with_exit_code_2(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
@@ -102,7 +102,7 @@ def test_a_taken_port_ends_with_exit_code_2(tmp_path):
             )
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("words", "last"),
     [
@@ -117,7 +117,7 @@ def test_a_failed_start_says_why(tmp_path, words, last):
     assert last in said
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_sigterm_causes_a_graceful_shutdown(tmp_path):
     port = free_port()
     words = ("--port", str(port), "--management-port", "none", "--dir", str(tmp_path / "data"))
@@ -128,7 +128,7 @@ def test_sigterm_causes_a_graceful_shutdown(tmp_path):
     assert child.last_lines().splitlines()[-1].endswith("minirabbit: Stopped")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_log_file_beside_the_console_is_named_as_without_effect(tmp_path):
     with Rabbit({"log.console": "true", "log.file": tmp_path / "rabbit.log"}) as rabbit:
         assert "log.file has no effect" in rabbit.log

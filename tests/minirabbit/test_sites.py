@@ -69,7 +69,7 @@ async def test_the_metrics_may_need_a_monitoring_user():
         assert [await status_of(url, user) for user in users] == [401, 401, 401, 200]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_server_that_nobody_asks_does_without_aiohttp():
     """Importing aiohttp would double the time of a start."""
     code = "import sys, minirabbit.main; sys.exit('aiohttp' in sys.modules)"

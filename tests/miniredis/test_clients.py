@@ -15,7 +15,7 @@ from redis.lock import Lock
 from tests.waiting import until
 from tooling.processes.redis import mini_redis, tool
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 ROOT = Path(__file__).parents[2]
 DEADLINE_S = 30

@@ -12,7 +12,7 @@ from tests.released.stores import IN_REDIS, read_redis
 from tooling.processes.peer import running
 from tooling.processes.redis import mini_redis_command, redis_answers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 YES = ("--appendonly", "yes")
 

@@ -12,7 +12,7 @@ from tests.miniredis.rig import said
 from tests.waiting import until
 from tooling.processes.redis import redis_server
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 LOG = "appendonlydir/appendonly.aof"
 

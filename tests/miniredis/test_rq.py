@@ -20,7 +20,7 @@ main()
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_worker_runs_jobs_with_dependencies_and_retries():
     with mini_redis() as peer, redis.Redis("127.0.0.1", peer.port) as client:
         queue = Queue(connection=client)

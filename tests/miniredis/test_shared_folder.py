@@ -11,7 +11,7 @@ from tests.waiting import until
 from tooling.processes.redis import mini_redis as ours
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"appendonly": "no", "save": "60 1"}])
 def test_a_second_server_on_the_same_files_is_refused_until_the_first_is_dead(persistence):
     with Redis(persistence) as first:
@@ -23,14 +23,14 @@ def test_a_second_server_on_the_same_files_is_refused_until_the_first_is_dead(pe
             assert second.pid
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("other", [{"appendonly": "no"}, {"appendfilename": "other.aof"}])
 def test_servers_that_write_different_files_may_share_a_folder(mini_redis, other):
     with Redis({**other, "dir": mini_redis.folder}) as second:
         assert second.pid
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_replica_without_save_points_leaves_the_snapshot_of_another_server_alone(tmp_path):
     options = "--dir", str(tmp_path), "--repl-diskless-sync-delay", "0"
     with (
@@ -41,7 +41,7 @@ def test_a_replica_without_save_points_leaves_the_snapshot_of_another_server_alo
         assert not (tmp_path / "dump.rdb").exists()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("guest_is_first", [False, True])
 def test_bgrewriteaof_of_a_server_without_a_log_leaves_the_log_of_another_alone(tmp_path, guest_is_first):
     owner = Redis({"dir": tmp_path, "appendonly": "yes"})
@@ -56,7 +56,7 @@ def test_bgrewriteaof_of_a_server_without_a_log_leaves_the_log_of_another_alone(
         assert b"owned" in said(owner.port, "GET k", "QUIT")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_server_does_not_set_aside_a_log_that_was_in_use_at_its_start(tmp_path):
     with Redis({"dir": tmp_path, "appendonly": "yes"}) as owner:
         said(owner.port, "SAVE", "SET k owned", "QUIT")

@@ -31,7 +31,7 @@ def real(chapter) -> Iterator[RawClient]:
         yield client
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("protocol", [2, 3])
 def test_ours_answers_as_the_real_server_does(chapter, real, protocol):
     # The protocols differ only in their replies, so each gets other requests.

@@ -15,7 +15,7 @@ def control():
         yield client
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("seed", range(10))
 def test_every_client_sees_the_same(control, seed):
     compare(seed, 200, control)

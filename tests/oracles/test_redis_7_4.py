@@ -21,7 +21,7 @@ from tests.waiting import until
 from tooling.processes.redis import mini_redis
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.processes,
     pytest.mark.skipif(not REDIS_7_4.exists(), reason="`make real-redis` fetches Redis 7.4"),
 ]
 

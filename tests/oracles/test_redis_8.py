@@ -13,8 +13,7 @@ from miniredis.replication.replica import REFUSAL_WAIT_S
 from tests.miniredis.engine_fixtures import Redis
 from tests.miniredis.persistence.rig import replay
 from tests.miniredis.rdb.keyspaces import loaded
-from tests.miniredis.replication.harness import Harness, snapshot_of
-from tests.miniredis.replication.rig import commands, with_length
+from tests.miniredis.replication.harness import Harness, commands, snapshot_of, with_length
 from tests.oracles.comparer import compare, judge
 from tests.oracles.files_of_8 import UNSUPPORTED, recorded, state
 from tests.oracles.generators import everyday_8, streams_8, strings_8
@@ -168,7 +167,7 @@ def test_after_each_refusal_a_replica_waits_and_then_asks_for_a_full_resync():
 # Beside a running server
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @needs_redis_8
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("chapter", [everyday_8, strings_8, streams_8], ids=["everyday", "strings", "streams"])
@@ -177,7 +176,7 @@ def test_ours_answers_as_the_real_server_does(chapter, protocol):
         compare(chapter, 10 + protocol, 1500, real, protocol)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @needs_redis_8
 def test_random_commands_leave_master_and_replica_alike():
     with (

@@ -11,7 +11,7 @@ from tests.oracles.replication import ask, both_servers, replicate, usable_chapt
 from tests.waiting import until
 from tooling.processes.redis import tool
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from tests.miniredis.engine_fixtures import Redis
 from tests.oracles.real_redis import real_redis
 from tests.oracles.rig import COMMANDS_OF_7_4, by_name, parsed
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 COLUMNS = ("name", "arity", "flags", "first key", "last key", "step", "categories", "tips", "key specifications")
 

@@ -24,7 +24,7 @@ from tests.waiting import until
 from tooling.processes.child import free_port
 from tooling.processes.redis import redis_answers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 ROOT = Path(__file__).parents[2]
 AS_THE_COMMAND = "import sys, mini_infra; sys.path.insert(0, str(mini_infra.PARTS))\n"

@@ -7,7 +7,7 @@ from tests.project.rig import ROOT
 SUITE = """
 import signal, subprocess, sys, pytest, tests.leftovers
 tests.leftovers.EXIT_TIMEOUT_S = 0
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 leaked = []
 
 def sleeper():
@@ -45,7 +45,7 @@ def test_next(server):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_each_leak_is_reported_and_removed(pytester, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     pytester.makeini("[pytest]\nmarkers = slow")

@@ -19,7 +19,7 @@ def git(*words):
     subprocess.run(["git", *author, *words], env=without_settings, check=True, capture_output=True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("autocrlf", ["true", "false"])
 def test_a_clone_has_the_same_bytes(tmp_path, autocrlf):
     """The test makes a small repository of its own, because the tests may run in an export."""

@@ -49,14 +49,14 @@ class Clone:
         return self.run(".venv/bin/python -c print(sys.version)").stdout.split()[0]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("default", "chosen"), [(13, "3.14.0"), (14, "3.14.0"), (99, "3.14.0")])
 def test_make_takes_python3_if_it_fits_and_else_the_newest_that_does(tmp_path, default, chosen):
     clone = Clone(tmp_path, {"python3": default, "python3.13": 13, "python3.14": 14})
     assert clone.version_after("make setup") == chosen
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("pythons", "chosen"),
     [
@@ -69,7 +69,7 @@ def test_a_python_without_liblzf_is_the_last_choice(tmp_path, pythons, chosen):
     assert Clone(tmp_path, pythons).version_after("make setup") == chosen
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_make_needs_no_option_of_seq_because_alpine_lacks_some(tmp_path):
     clone = Clone(tmp_path, {"python3": 9, "python3.14": 14})
     seq = clone.path / "seq"
@@ -79,7 +79,7 @@ def test_make_needs_no_option_of_seq_because_alpine_lacks_some(tmp_path):
     assert clone.version_after("make setup") == "3.14.0"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("pythons", "said"), [({"python3": 9}, "3.9.0"), ({"python3": 99}, "3.99.0"), ({}, "missing")])
 def test_without_a_fitting_python_make_says_what_it_needs_and_leaves_nothing(tmp_path, pythons, said):
     ran = Clone(tmp_path, pythons).run("make up")
@@ -88,7 +88,7 @@ def test_without_a_fitting_python_make_says_what_it_needs_and_leaves_nothing(tmp
     assert (ran.returncode, (tmp_path / ".venv").exists()) == (2, False)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("unfit", [9, 99])
 @pytest.mark.parametrize("command", ["make setup", "make setup PYTHON=python3.14"])
 def test_the_environment_of_a_failed_try_is_replaced(tmp_path, unfit, command):
@@ -97,7 +97,7 @@ def test_the_environment_of_a_failed_try_is_replaced(tmp_path, unfit, command):
     assert clone.version_after(command) == "3.14.0"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_named_python_replaces_a_working_environment_unless_it_is_too_old(tmp_path):
     clone = Clone(tmp_path, {"python3": 14, "old": 9, "new": 99})
     assert clone.version_after("make setup") == "3.14.0"
@@ -119,7 +119,7 @@ exit {status}
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("command", "settings", "status", "installers"),
     [
@@ -160,7 +160,7 @@ def test_the_script_and_the_package_agree_on_the_pythons_with_liblzf():
     assert re.search(rf"python-neo-lzf.*python_version < '3.{newest + 1}'", (ROOT / "pyproject.toml").read_text())
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_help_lists_each_target_that_has_a_description():
     described = re.findall(r"(?m)^(\S+):.* ## ", (ROOT / "Makefile").read_text())
     shown = subprocess.check_output(["make", "--no-print-directory", "help"], cwd=ROOT, text=True)

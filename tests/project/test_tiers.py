@@ -1,17 +1,16 @@
-"""Each test has one tier, and the quick tier can start nothing that it should not."""
+"""Each test has one tier, and can start only what that tier allows."""
 
 import re
 import shutil
 import sys
 import tomllib
-from collections import defaultdict
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
 from tests.project.rig import ROOT
-from tests.tiers import COLLECTED, SUBJECTS, is_about, may_be_about, may_have_tier, tier_of_test
+from tests.tiers import is_about
 
 PROJECT = {
     "tests/test_kafka": """
@@ -21,7 +20,9 @@ PROJECT = {
         def test_smoke(): pass
         @pytest.mark.heavy
         def test_heavy(): pass
-        @pytest.mark.parametrize("server", ["ours", pytest.param("real", marks=pytest.mark.slow)])
+        @pytest.mark.slow
+        def test_slow(): pass
+        @pytest.mark.parametrize("server", ["ours", pytest.param("real", marks=pytest.mark.processes)])
         def test_both(server): pass
     """,
     "tests/manual/test_prose": "def test_prose(): pass",
@@ -35,7 +36,9 @@ QUICK = {"test_plain", "test_smoke", "test_both[ours]", "test_rule"}
 
 def run(pytester, *options):
     """Run pytest with our tiers and no other plugin, and return the reports of its tests."""
-    pytester.makeini("[pytest]\nmarkers =\n smoke\n heavy\n slow\n page\n clients\naddopts = --import-mode=importlib")
+    pytester.makeini(
+        "[pytest]\nmarkers =\n smoke\n heavy\n slow\n processes\n page\n clients\naddopts = --import-mode=importlib"
+    )
     return pytester.inline_run("--disable-plugin-autoload", "-p", "tests.tiers", *options).getreports(
         "pytest_runtest_logreport"
     )
@@ -45,13 +48,14 @@ def run(pytester, *options):
 @pytest.mark.parametrize(
     ("options", "chosen"),
     [
-        ("", QUICK | {"test_heavy", "test_prose", "test_both[real]", "test_worker"}),
+        ("", QUICK | {"test_heavy", "test_slow", "test_prose", "test_both[real]", "test_worker"}),
         ("--tier quick", QUICK),
         ("--tier check", {"test_prose"}),
         ("--tier quick --tier check --without-text", QUICK),
-        ("--tier slow", {"test_both[real]", "test_page", "test_worker"}),
+        ("--tier slow", {"test_slow"}),
+        ("--tier processes", {"test_both[real]", "test_page", "test_worker"}),
         ("--tier clients", {"test_clients"}),
-        ("--tier quick --tier slow --only lb", {"test_page"}),
+        ("--tier quick --tier processes --only lb", {"test_page"}),
         ("-m clients", {"test_clients"}),
         ("--tier heavy", {"test_heavy"}),
     ],
@@ -78,45 +82,7 @@ def test_a_subject_is_a_whole_word_of_the_id(subject, test_id, expected):
     assert is_about(subject, test_id) is expected
 
 
-@pytest.mark.parametrize(
-    ("options", "imported"),
-    [
-        ("--only kv", {"kv", "name", "case", "slow"}),
-        ("--only kv --tier quick", {"kv", "name", "case"}),
-        ("--only kv --tier slow", {"slow"}),
-        ("--only raft", {"kv", "name", "case", "slow", "other"}),
-    ],
-)
-def test_only_the_files_that_may_have_a_chosen_test_are_imported(pytester, options, imported):
-    files = {
-        "kv": "def test_it(): pass",
-        "name": "def test_a_hashring(): pass",
-        "case": "@pytest.mark.parametrize('server', ['kv'])\ndef test_it(server): pass",
-        "slow": "pytestmark = pytest.mark.slow\ndef test_kv(): pass",
-        "other": "def test_it(): 'kv'",
-    }
-    for name, text in files.items():
-        pytester.makepyfile(**{f"test_{name}": f"import pytest\nopen(__file__ + '.imported', 'w').close()\n{text}"})
-    run(pytester, *options.split())
-    assert {path.name for path in pytester.path.glob("*.imported")} == {f"test_{name}.py.imported" for name in imported}
-
-
-@pytest.mark.heavy
-@pytest.mark.parametrize("tier", ["quick", pytest.param("slow", marks=pytest.mark.slow)])
-def test_the_choice_of_files_misses_no_test(tier, pytestconfig):
-    """This looks at what the run has collected anyway.  One of these tiers imports each file that can be left out."""
-    tests_by_file = defaultdict(list)
-    for item in pytestconfig.stash[COLLECTED]:
-        tests_by_file[item.nodeid.partition("::")[0]].append(item)
-    missed = []
-    for path, items in tests_by_file.items():
-        text, ids = (ROOT / path).read_text(), " ".join(item.nodeid for item in items)
-        missed += [(path, each) for each in set(map(tier_of_test, items)) if not may_have_tier(each, path, text)]
-        missed += [(path, each) for each in SUBJECTS if not may_be_about(each, path, text) and is_about(each, ids)]
-    assert missed == [], "add these files to FROM_TABLES in tests/tiers.py"
-
-
-@pytest.mark.slow  # otherwise the rules of the quick tier would hold for the inner test too
+@pytest.mark.processes  # otherwise the rules of the quick tier would hold for the inner test too
 @pytest.mark.parametrize(
     ("mark", "start", "refused"),
     [
@@ -129,7 +95,8 @@ def test_the_choice_of_files_misses_no_test(tier, pytestconfig):
         ("", "Remote('launcher.py').ask('start')", "a server"),
         ("@pytest.mark.smoke", "subprocess.run([sys.executable, '-V'])", None),
         ("@pytest.mark.smoke", "subprocess.run(['true'])", "true"),
-        ("@pytest.mark.slow", "subprocess.run(['true'])", None),
+        ("@pytest.mark.processes", "subprocess.run(['true'])", None),
+        ("@pytest.mark.slow", "subprocess.run(['true'])", "true"),
         ("@pytest.mark.heavy", "subprocess.run(['true'])", "true"),
     ],
 )
@@ -146,7 +113,7 @@ def test_a_process_that_the_tier_forbids_fails_the_test_with_a_hint(pytester, ma
             {start if place == "test" else "pass"}
     """)
     hints = [report.longrepr.reprcrash.message.partition(".  ")[0] for report in run(pytester) if report.failed]
-    assert hints == ([f"Failed: This test uses {refused}, so it needs a tier"] if refused else [])
+    assert hints == ([f"Failed: This test uses {refused}, so it needs another tier"] if refused else [])
 
 
 def test_the_quick_tier_finds_no_program_while_it_imports_a_file(pytester):

@@ -29,7 +29,7 @@ def test_a_server_does_not_use_settings_without_types(package):
     assert [name_of(path) for path in sources(package) if untyped.search(path.read_text())] == []
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mypy_finds_a_mistyped_name_and_a_wrong_type(tmp_path):
     (tmp_path / "mistakes.py").write_text(
         "from kvstore.options import OPTIONS\n"

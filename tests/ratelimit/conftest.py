@@ -7,7 +7,7 @@ from tests.miniredis.live_server import live_server
 from tests.oracles.real_redis import real_redis
 
 
-@pytest.fixture(params=["miniredis", pytest.param("redis-server", marks=pytest.mark.slow)])
+@pytest.fixture(params=["miniredis", pytest.param("redis-server", marks=pytest.mark.processes)])
 def redis_port(request):
     """The port of an empty Redis.  Ours runs in a thread of its own, so that it also serves a client that blocks."""
     if request.param == "miniredis":

@@ -42,7 +42,7 @@ def ask(port):
     return response.status_code, "ratelimit" in response.headers
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_requests_pass_again_after_redis_was_killed_and_started_again(tmp_path):
     port = free_port()
     admin_port = free_port()

@@ -50,7 +50,7 @@ def rules_of(url):
         return json.load(answer)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_it_starts_follows_its_file_hears_sighup_and_stops(tmp_path):
     with started(tmp_path, RULES, "--override", "max_keys=100") as (process, url, log):
         assert rules_of(url)["rules"][0]["limits"][0]["limit"] == "2 per hour"
@@ -68,7 +68,7 @@ def test_it_starts_follows_its_file_hears_sighup_and_stops(tmp_path):
         assert "The old rules stay" in log.read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_bad_file_is_told_with_every_mistake_and_exit_code_1(tmp_path):
     rules = tmp_path / "rules.toml"
     rules.write_text('[[rules]]\nname = "a"\nlimt = "2/h"\ncost = 0\n')
@@ -78,7 +78,7 @@ def test_a_bad_file_is_told_with_every_mistake_and_exit_code_1(tmp_path):
         assert mistake in said
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_taken_port_is_exit_code_2(tmp_path):
     (tmp_path / "rules.toml").write_text(RULES)
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -87,7 +87,7 @@ def test_a_taken_port_is_exit_code_2(tmp_path):
     assert (code, f"127.0.0.1:{port} is taken" in said) == (2, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("words", "reason"),
     [

@@ -27,7 +27,7 @@ def listens(port):
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_the_snippet_of_the_tour_lets_everybody_pass_without_the_limiter(tmp_path):
     [snippet] = re.findall(r"```nginx\n(.*?)```", REFERENCE.read_text(), re.DOTALL)
     port = free_port()
@@ -45,7 +45,7 @@ async def test_the_snippet_of_the_tour_lets_everybody_pass_without_the_limiter(t
             await nginx.stopped()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_the_snippet_of_the_tour_turns_a_denial_into_429(tmp_path):
     [snippet] = re.findall(r"```nginx\n(.*?)```", REFERENCE.read_text(), re.DOTALL)
     port = free_port()

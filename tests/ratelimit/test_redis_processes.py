@@ -13,7 +13,7 @@ PROCESSES, HITS = 8, 40
 DEADLINE_S = 300.0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_eight_processes_admit_what_one_would(redis_port):
     url = f"redis://127.0.0.1:{redis_port}"
     async with asyncio.timeout(DEADLINE_S):

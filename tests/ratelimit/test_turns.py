@@ -497,7 +497,7 @@ def test_the_default_sleep_has_a_line():
     assert future.result().allowed
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 def test_a_forked_child_does_not_wait_behind_the_threads_of_its_parent(threads):
     threads.join("a")

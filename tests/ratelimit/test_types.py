@@ -56,7 +56,7 @@ async def use(request: Request, wsgi_app: wsgi.App) -> None:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_mypy_accepts_the_documented_uses(tmp_path):
     """The snippets of the reference come first.  They have no annotations, and one of them defines `app`."""
     snippets = re.findall(r"```python\n(.*?)```", (ROOT / "docs/ratelimit.md").read_text(encoding="utf-8"), re.DOTALL)

@@ -18,7 +18,7 @@ from ratelimit.stores.failing import GuardedStore, SyncGuardedStore
 from ratelimit.stores.redis_link import RedisLink
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 LIMIT = Limit(1, 50)
 TIMEOUT_MS = 60_000

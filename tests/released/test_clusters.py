@@ -26,7 +26,7 @@ from tests.waiting import until
 from tooling.processes.redis_ha import MASTER_NAME, SENTINELS, SERVERS
 
 pytestmark = [
-    pytest.mark.slow,
+    pytest.mark.processes,
     pytest.mark.parametrize("release", since("0.3.0")),
 ]
 

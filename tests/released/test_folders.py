@@ -47,7 +47,7 @@ def check_opens_whole(name, folder):
         return {str(path.relative_to(server.folder)) for path in server.folder.rglob("*")}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("name", STORES)
 @pytest.mark.parametrize("release", since("0.2.0"))
@@ -56,7 +56,7 @@ def test_a_stores_folder_opens_whole(release, name, end, tmp_path):
     check_opens_whole(name, tmp_path / "data")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", FSYNC_FAILED)
 @pytest.mark.parametrize("release", since("0.17.0"))
 def test_a_folder_opens_whole_after_a_failed_fsync_and_loses_its_marker(release, name, tmp_path):
@@ -69,7 +69,7 @@ def origin_in(snapshot):
     return re.search(rb"(?s)mini-origin.([0-9a-f]{40})", snapshot.read_bytes())[1]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.17.0"))
 def test_a_crash_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release, tmp_path):
     unpack(release, "redis-default", tmp_path)
@@ -82,7 +82,7 @@ def test_a_crash_log_is_loaded_beside_its_snapshot_and_keeps_its_origin(release,
     assert not list(tmp_path.rglob("*.unread-*"))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "archive", ["miniredis_note_2.tar.xz", *(f"folders_{each}/redis-outranked.tar.xz" for each in since("0.18.0"))]
 )
@@ -93,7 +93,7 @@ def test_a_crash_log_is_loaded_beside_a_snapshot_that_it_outranks(archive, tmp_p
             assert (read_redis(port), client.get("backup")) == (IN_REDIS, None)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 @pytest.mark.parametrize("release", since("0.4.0"))
 def test_hash_fields_keep_their_deadlines(release, appendonly, tmp_path):
@@ -108,7 +108,7 @@ def test_hash_fields_keep_their_deadlines(release, appendonly, tmp_path):
                 assert client.hgetall(key) == dict.fromkeys([b"plain", b"late", b"persisted"], b"value")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.11.0"))
 def test_a_moved_log_opens_whole_and_its_old_folder_is_refused(release, tmp_path):
     unpack(release, "redis-moved", tmp_path)
@@ -118,7 +118,7 @@ def test_a_moved_log_opens_whole_and_its_old_folder_is_refused(release, tmp_path
         assert client.mget("before", "after") == [b"1", b"2"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.3.0"))
 def test_the_folder_of_a_lab_opens_whole(release, tmp_path):
     unpack(release, "up", tmp_path)
@@ -127,7 +127,7 @@ def test_the_folder_of_a_lab_opens_whole(release, tmp_path):
             assert read(*ports[name]) == content
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("version", ["3.13", "4.2"])
 @pytest.mark.parametrize("release", since("0.6.0"))
 def test_a_rabbit_that_ran_as_4_2_keeps_its_priorities(release, version, tmp_path):
@@ -136,7 +136,7 @@ def test_a_rabbit_that_ran_as_4_2_keeps_its_priorities(release, version, tmp_pat
         assert read_priorities(server.port, "jobs") == PRIORITIES_DELIVERED
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.18.0"))
 def test_a_rabbit_that_ran_as_4_4_keeps_its_priorities_and_both_counts(release, tmp_path):
     unpack(release, "rabbit-4.4", tmp_path)
@@ -144,7 +144,7 @@ def test_a_rabbit_that_ran_as_4_4_keeps_its_priorities_and_both_counts(release, 
         assert read_returned(server.port, "jobs") == RETURNED_IN_4_4
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.17.0"))
 def test_a_rabbit_keeps_the_queue_of_each_hashed_key_and_a_blind_copy(release, tmp_path):
     unpack(release, "rabbit-routes", tmp_path)
@@ -155,7 +155,7 @@ def test_a_rabbit_keeps_the_queue_of_each_hashed_key_and_a_blind_copy(release, t
         check_blind_copy(server.port)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.17.0"))
 def test_a_lab_knows_the_folder_of_its_named_server(release, tmp_path):
     unpack(release, "up-named", tmp_path)

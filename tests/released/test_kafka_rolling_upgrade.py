@@ -112,7 +112,7 @@ async def under_load(folder: Path, old: Source, upgrade) -> None:
     assert (load.refused, load.faults) == ({}, [])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("release", "upgrade"), [(LAST_RELEASE, one_at_a_time), ("0.2.0", all_at_once)])
 def test_no_record_is_lost_and_no_producer_sees_an_error(release, upgrade, tmp_path_factory):
     """0.2.0 is the last release that lacks reassignments and the consumer protocol."""

@@ -26,7 +26,7 @@ from tests.released.stores import (
 from tooling.processes.rabbit_cluster import Cluster
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     ("archive", "home"),
     [
@@ -56,7 +56,7 @@ def test_the_folders_of_each_format_open_whole(archive, home, tmp_path):
             check_blind_copy(port)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(
     "archive",
     ["minirabbit_cluster_8.tar.xz", *(f"folders_{each}/rabbit-letters-cluster.tar.xz" for each in since("0.18.0"))],
@@ -68,7 +68,7 @@ def test_the_dead_letters_that_waited_for_a_node_reach_it_once(archive, tmp_path
         assert list(iter(lambda: channel.basic_get("dead")[2], None)) == LETTERS
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.6.0"))
 def test_a_cluster_that_ran_as_4_2_keeps_its_priorities(release, tmp_path):
     unpack(release, "rabbit-4.2-cluster", tmp_path)
@@ -77,7 +77,7 @@ def test_a_cluster_that_ran_as_4_2_keeps_its_priorities(release, tmp_path):
             assert read_priorities(cluster.ports["rabbit-2"], queue) == PRIORITIES_DELIVERED
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.18.0"))
 def test_a_cluster_that_ran_as_4_4_keeps_its_priorities_and_both_counts(release, tmp_path):
     unpack(release, "rabbit-4.4-cluster", tmp_path)

@@ -15,7 +15,7 @@ from tests.released.stores import guest_channel
 from tooling.processes.child import ROOT
 from tooling.processes.rabbit_cluster import Cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 def check_replay(source, release, version, folder):

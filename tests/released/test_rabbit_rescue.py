@@ -12,7 +12,7 @@ from mini_infra.testing import Rabbit
 from tests.released.rig import unpack
 from tests.released.stores import IN_RABBIT, channel_of, ports_of, read_rabbit
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture

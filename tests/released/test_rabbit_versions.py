@@ -16,7 +16,7 @@ from tooling.processes.child import ROOT, free_port, our_program
 from tooling.processes.rabbit import rabbit_answers
 from tooling.processes.rabbit_cluster import DEADLINE_S
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 FOUR = "--rabbitmq_version", "4.2"
 
 

@@ -15,7 +15,7 @@ from tests.waiting import until
 from tooling.processes.redis_cluster import update_addresses
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("release", since("0.6.0"))
 def test_a_resharded_cluster_keeps_its_keys_its_roles_and_its_open_slot(release, tmp_path):
     unpack(release, "redis-resharded-cluster", tmp_path)

@@ -19,7 +19,7 @@ from tooling.processes.child import ROOT, free_port
 from tooling.processes.kv import Ports, http, is_member, node_command, stats_at
 from tooling.processes.rabbit import rabbit_answers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 PAUSE_S = 0.02
 WRITES_PER_STEP = 20
 EXPIRES_TO_ALL = {"x-message-ttl": 1, "x-dead-letter-exchange": "amq.fanout"}

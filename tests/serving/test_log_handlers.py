@@ -112,7 +112,7 @@ for _ in range(2):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_process_without_a_free_descriptor_can_log_that(tmp_path):
     run_python(USE_ALL_DESCRIPTORS, tmp_path / "log")
     assert (tmp_path / "log").read_text() == "Too many open files\n" * 2
@@ -125,7 +125,7 @@ logger.error("second")
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_dev_stdout_follows_a_redirection(tmp_path):
     """A server that becomes a daemon redirects its output after the log has begun."""
     with open(tmp_path / "before", "a") as before, open(tmp_path / "after", "a") as after:

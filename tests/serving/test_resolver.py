@@ -207,13 +207,13 @@ uvloop.run(main())
 """
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_lookups_that_never_end_delay_neither_another_name_nor_the_exit():
     ran = subprocess.run([sys.executable, "-c", HANGING], capture_output=True, text=True, timeout=60, check=True)
     assert (ran.stdout, ran.stderr) == ("['127.0.0.1'] False\n", "")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_limiter_library_imports_nothing_from_serving_which_may_be_the_projects_own():
     program = "import sys; sys.modules['serving'] = None; import ratelimit; ratelimit.RedisStore('redis://127.0.0.1')"
     ran = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)

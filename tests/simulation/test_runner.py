@@ -20,7 +20,7 @@ def command(seed):
     return f"mini simulate test --seed {seed}"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_seeds_run_in_parallel_and_failures_come_with_their_replay():
     output = io.StringIO()
     summary = run_seeds(fails_for_odd_seeds, range(6), replay_command=command, workers=2, output=output)
@@ -34,7 +34,7 @@ def test_seeds_run_in_parallel_and_failures_come_with_their_replay():
     assert text.splitlines()[-1].startswith("6 seeds, 3 failed, ")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_no_worker_outlives_a_killed_run(pytestconfig):
     program = (
         "import os; from simulation.runner import run_seeds; from tests.simulation.programs import fails_for_odd_seeds\n"
@@ -47,7 +47,7 @@ def test_no_worker_outlives_a_killed_run(pytestconfig):
     assert ran.returncode == -9
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_no_seed_starts_after_the_maximum_of_failures():
     summary = run_seeds(
         fails_for_odd_seeds, range(1, 999, 2), replay_command=command, workers=1, failures_max=2, output=io.StringIO()
@@ -55,7 +55,7 @@ def test_no_seed_starts_after_the_maximum_of_failures():
     assert summary.seeds < 10 and len(summary.failures) == summary.seeds
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_scenario_that_cannot_be_handed_over_is_a_failure_of_each_seed():
     async def local(world):
         await asyncio.sleep(1)

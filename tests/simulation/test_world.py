@@ -76,7 +76,7 @@ def test_other_seeds_give_other_traces():
     assert len(hashes) == 5
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_trace_depends_neither_on_the_process_nor_on_its_hash_seed():
     program = "from simulation.world import World; from tests.simulation.programs import gossip; import sys; "
     program += "sys.path; w = World(7); w.run(gossip); print(w.trace.hash())"

@@ -53,7 +53,7 @@ BUGS = [
         verdict="had begun", needs=under("kill"), seed=3),
     Bug("heartbeat-before-replication", "A heartbeat is answered before its changes are committed.",
         Change(Heartbeats.heartbeat, "change.write(", "change.write(), reply(response), ("),
-        verdict=TWO_OWNERS, needs=under("cut_off"), seed=3),
+        verdict=TWO_OWNERS, needs=under("cut_off"), seed=5),
     Bug("revocation-lost-in-failover", "A new coordinator does not load the partitions that members are giving up.",
         Change(records.restore, "assigned, revoking)", "assigned)"),
         verdict=TWO_OWNERS, needs=under("kill"), seed=120),

@@ -59,7 +59,7 @@ BUGS = [
         verdict="once:", needs=under("kill"), seed=1),
     Bug("no-verification-guard", "A batch is appended although its transaction has ended since it was verified.",
         Change(Verification._decided, "guard.broken", "False"),
-        verdict="hanging", needs=under("clock_rate"), seed=18),
+        verdict="hanging", needs=under("clock_rate"), seed=35),
     Bug("no-verification", "In the first protocol, a leader does not ask whether a batch's transaction is open.",
         Change(Verification.begin, "if not partitions", "if not partitions or not self.add"),
         verdict="hanging", needs=under("pause"), seed=1),
@@ -98,6 +98,6 @@ BUGS = [
     # Connections that die without a reset
     Bug("dead-connection-kept", "A broker never replaces a dead connection to a controller that answers its heartbeats.",
         Change(ControllerChannel._may_answer, " and silent_s < DEAD_S", ""),
-        verdict="the table to be compacted", needs=under("dead_idle_connections"), seed=1),
+        verdict="the table to be compacted", needs=under("dead_idle_connections"), seed=2),
 ]
 # fmt: on

@@ -9,7 +9,7 @@ from chaos.frame import report_lines
 from chaos.real import run
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_registry_and_a_backend_die_as_real_processes():
     chaos_test = CHAOS_TESTS["lb-kill-registry"]
     plan = replace(chaos_test.plan, backends=("a", "b"), lag_s=10)

@@ -16,7 +16,7 @@ from chaos.real import all_chaos_tests, run
 from chaos.violations import story_of
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_longer_test_needs_no_librdkafka_and_its_setup_outlasts_frozen_brokers(monkeypatch):
     create_topic = RealCluster.create_topic
 
@@ -35,13 +35,13 @@ def test_a_longer_test_needs_no_librdkafka_and_its_setup_outlasts_frozen_brokers
     assert report.acknowledged > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_partitions_that_move_while_brokers_are_killed_lose_nothing():
     report = run(all_chaos_tests()["kafka-rebalance"], seconds=1, outage=20)
     assert (report.violations, report.lost, sum(report.faults.values())) == ([], 0, 2)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_election_from_outside_the_isr_is_caught_and_the_rounds_end_there():
     chaos_test = replace(SHORT, plan=Plan(("kill_after_shrink", "kill_member")))
     report = run(chaos_test, bug="unclean-election")

@@ -18,7 +18,7 @@ def test_a_lost_and_a_doubled_output_are_violations():
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_every_input_is_in_the_output_once_after_worker_and_coordinator_were_killed():
     report = run(CHAOS_TESTS["kafka-exactly-once"], seconds=1)
     assert (report.violations, set(report.kills)) == ([], {"worker", "transaction coordinator"})

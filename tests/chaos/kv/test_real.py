@@ -16,7 +16,7 @@ from tests.lab.rig import lab
 from tests.waiting import eventually
 from tooling.processes.kv import http
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 def test_real_nodes_keep_their_guarantees_under_the_faults_of_all_chaos_tests_at_once():

@@ -20,7 +20,7 @@ def typed(line):
     return result.output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_the_first_command_and_the_page_work(tmp_path):
     rabbit = next(server for server in SERVERS if server.name == "rabbit")
     async with lab(tmp_path, rabbit, ports={"rabbit": 0}) as (supervisor, _):

@@ -12,7 +12,7 @@ from chaos.violations import story_of
 KILL9 = CHAOS_TESTS["rabbit-kill9"]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_two_kills_take_nothing_that_was_confirmed():
     report = run(KILL9, rounds=2)
     assert (report.violations, report.restarts) == ([], 2)
@@ -21,7 +21,7 @@ def test_two_kills_take_nothing_that_was_confirmed():
     assert "faults                  2 kill; 2 restarts" in report_lines(report)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_server_that_ended_by_itself_is_a_violation(monkeypatch):
     """The server is stopped from outside, between two faults."""
 
@@ -34,7 +34,7 @@ def test_a_server_that_ended_by_itself_is_a_violation(monkeypatch):
     assert ["the server ended by itself" in text for text in report.violations] == [True]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_loss_that_needs_no_fault_is_found_before_the_first_one(tmp_path):
     report = run_in(tmp_path, SHORT, seed=1, note=print, bug="dead-letter-keeps-ttl")
     title, _, found = story_of(report.violations, report.faults_by_round)

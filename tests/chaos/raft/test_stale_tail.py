@@ -9,7 +9,7 @@ from chaos.raft.simulated import UNTIL_S
 from simulation.runner import run_seed
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_at_least_three_of_the_first_twenty_seeds_catch_a_vote_for_the_longer_log():
     bug = bugs_of("raft")["longer-log-wins"]
     caught = (seed for seed in range(1, 21) if bug.caught_in(run_seed(bug.judge, seed, until=UNTIL_S).failure))

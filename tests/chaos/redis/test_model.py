@@ -10,7 +10,7 @@ from chaos.redis.wire import Client
 from tooling.processes import redis as peers
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("seed", range(4))
 async def test_model_and_redis_give_the_same_replies(seed):
     random, model = Random(seed), redis_model.Model()

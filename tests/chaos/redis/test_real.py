@@ -7,7 +7,7 @@ from chaos.redis.real import CHAOS_TESTS, SHORT
 from chaos.violations import story_of
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", CHAOS_TESTS)
 def test_a_chaos_test_finds_no_violation(name):
     report = run(CHAOS_TESTS[name], rounds=2)
@@ -15,7 +15,7 @@ def test_a_chaos_test_finds_no_violation(name):
     assert report.acknowledged > 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_key_that_expires_early_is_told_with_its_time_to_live_and_before_any_kill():
     report = run(SHORT, bug="expires-early")
     story = story_of(report.violations, report.faults_by_round)

@@ -14,7 +14,7 @@ from chaos.redis.scenario import Plan
 from tooling.processes import redis as peers
 from tooling.processes.child import Child, free_port
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 PLAN = Plan(
     rounds=2, private_writers=2, sharing_writers=2, load_s=(0.05, 0.1), double_kill_chance=0.5, idle_crash_chance=0.0

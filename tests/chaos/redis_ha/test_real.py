@@ -9,7 +9,7 @@ from chaos.real import run
 from chaos.redis_ha.real import CHAOS_TESTS, play
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_partitioned_master_is_replaced_and_its_writes_vanish():
     chaos_test = CHAOS_TESTS["redis-split-brain"]
     quick = partial(play, mass_keys=10_000, periods=("info-period", "300", "publish-period", "200"))

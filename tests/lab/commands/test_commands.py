@@ -24,7 +24,7 @@ from tooling.processes import family
 from tooling.processes.child import environment, our_program
 from tooling.terminal import TYPED_AS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 def states(mini):

@@ -14,7 +14,7 @@ from lab.commands import links
 from tests.lab.projects import UP, lines_of, script, supervised, table, write
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 NOTE_VARIABLES = 'env > "$MINI_NODE.variables"; listen'
 
 

@@ -96,7 +96,7 @@ def test_no_link_leads_into_a_state_folder_that_cannot_be_written(tmp_path, monk
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_burst_fits_into_the_pipe_of_a_program_that_does_not_wait_for_it(mini):
     burst = "import os; os.set_blocking(1, False); os.write(1, b'x' * 500_000 + b'the reason')"
     write(table("build", sys.executable, "-S", "-c", burst, once=True))
@@ -104,7 +104,7 @@ def test_a_burst_fits_into_the_pipe_of_a_program_that_does_not_wait_for_it(mini)
     assert mini("logs build").endswith("the reason\n")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_logs_of_commands_are_whole_and_merged_by_time(mini):
     write(
         script("z", "echo first; echo second > /dev/stderr", once=True),
@@ -129,7 +129,7 @@ def test_the_logs_of_commands_are_whole_and_merged_by_time(mini):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_command_that_prints_changes_no_file_in_its_project_and_its_log_outlives_a_killed_lab(mini, tmp_path):
     def files():
         return {path: path.lstat().st_mtime_ns for path in tmp_path.rglob("*")}
@@ -150,7 +150,7 @@ def test_a_command_that_prints_changes_no_file_in_its_project_and_its_log_outliv
     assert mini("logs web").count("line") > lines
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_log_is_limited_while_the_lab_still_starts(mini):
     write(script("step", "yes | head -c 1000000; until [ -e enough ]; do sleep 0.02; done", once=True))
     with subprocess.Popen(our_program("cli.main", *UP.split()), env=environment()):
@@ -160,7 +160,7 @@ def test_a_log_is_limited_while_the_lab_still_starts(mini):
             Path("enough").touch()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_terminal_of_mini_up_shows_the_lines_of_commands(mini):
     write(script("web", "echo hello; listen"))
     screen, terminal = pty.openpty()

@@ -20,7 +20,7 @@ from tests.manual.rig import FENCE, ROOT
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 SHOP = """
 import os, time

@@ -7,7 +7,7 @@ import pytest
 
 from tooling.processes.child import our_program
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 SERVICES = """
   master: {image: redis, command: --requirepass w}

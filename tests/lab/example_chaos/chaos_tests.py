@@ -12,7 +12,7 @@ from tests.effort import THOROUGH
 def passing(chaos_test, rounds):
     """Return a test that plays some rounds of a chaos test, or all of its rounds in `make test-thorough`."""
 
-    @pytest.mark.slow
+    @pytest.mark.processes
     def test():
         report = run(chaos_test, note=print, rounds=None if THOROUGH else rounds)
         assert not report.violations, report_lines(report)
@@ -35,7 +35,7 @@ def fitting(example, patterns):
 def failing(chaos_test, patterns, verdicts):
     """Return a test that takes each pattern out.  `verdicts` has words of the violation that must follow from each."""
 
-    @pytest.mark.slow
+    @pytest.mark.processes
     @pytest.mark.parametrize("pattern", patterns)
     def test(pattern):
         misses = []

@@ -16,7 +16,7 @@ test_each_pattern_can_be_taken_out = fitting("orders", PATTERNS)
 test_it_fails_without_a_pattern = failing(CHAOS_TEST, PATTERNS, VERDICTS)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("pattern", PATTERNS if THOROUGH else ["handled-ids"])
 def test_the_fault_of_a_pattern_does_no_harm_to_the_whole_shop(pattern, tmp_path):
     report = asyncio.run(play_one_order(tmp_path, PATTERNS[pattern].fault, edits=()))

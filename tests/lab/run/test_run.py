@@ -19,7 +19,7 @@ from tests.waiting import until
 from tooling.processes.child import environment, free_port, our_program
 from tooling.processes.redis import redis_answers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 HERE = Path(__file__).parent
 
 

@@ -13,7 +13,7 @@ from lab import control
 from tests.lab.traffic.rig import RealLab
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture

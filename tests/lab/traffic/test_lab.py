@@ -21,7 +21,7 @@ from tests.lab.traffic.rig import RealLab
 from tests.waiting import until
 from tooling.status import kafka as kafka_status
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 STORES = ("redis", "kafka", "rabbit", "kv")
 FAST = Workload(rate=50, retry_s=0.05, check_s=20)

@@ -12,7 +12,7 @@ from tests.lab.traffic.rig import RealLab
 from tests.systems import runs
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 SERVERS = ("ha-1", "ha-2", "ha-3")
 

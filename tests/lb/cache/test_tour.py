@@ -18,7 +18,7 @@ from tests.manual.rig import FENCE, ROOT
 from tooling.processes.lb import distinct_ports, mini_lb_command, running
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_tour_of_a_cdn_prints_what_it_shows(tmp_path):
     admin, *ports = distinct_ports(5)
     text = re.sub(r"809([1-4])", lambda port: str(ports[int(port[1]) - 1]), (ROOT / "lb/cache/README.md").read_text())

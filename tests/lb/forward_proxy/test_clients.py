@@ -12,7 +12,7 @@ from tests.lb.rig import on_sockets
 from tooling.processes.lb import program
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @on_sockets
 async def test_curl(rig):
     url, _ = await start_two_sites(rig)

@@ -10,7 +10,7 @@ from tests.certificates import self_signed
 from tests.lb.real_peers import DATA, curl, output_of
 from tooling.processes.lb import distinct_ports, mini_lb_command, nginx_command, program, running
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 LB_TOML = """
 listeners = [

@@ -151,7 +151,7 @@ def test_a_report_names_the_first_difference():
         values_from(7, Reply(1, "Fetch", "", b"", {"records": records}))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_cut_link_and_a_frozen_replica_hold_back_only_that_replica(cluster):
     async def confirm(count):
         await master.write()
@@ -176,7 +176,7 @@ async def test_a_cut_link_and_a_frozen_replica_hold_back_only_that_replica(clust
     assert wait.reply_time_s - write.time_s >= 0.2
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_stage_is_repeated_until_it_fails_and_the_failure_keeps_its_evidence(stages, tmp_path, monkeypatch):
     async def first(cluster):
         runs.append(("1a", cluster.seed))
@@ -206,7 +206,7 @@ def test_a_stage_is_repeated_until_it_fails_and_the_failure_keeps_its_evidence(s
     assert re.search("node 0 +output .*ready", text)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_failure_of_the_load_is_reported_under_the_rule_of_its_moment(stages):
     async def refuse():
         raise Failure(0, received="a wrong reply")

@@ -13,7 +13,7 @@ from tests.learn.builds.checking import PYTHON, check
 from tests.waiting import until
 from tooling.processes.child import our_program
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 PRELUDE = """
 import os, socket, sys, time
 open(__file__ + ".dir", "w").write(sys.argv[4])

@@ -12,7 +12,7 @@ from tests.learn.builds.bugs import BUGS
 from tests.learn.builds.checking import PYTHON, check
 from tests.learn.builds.launch import SERVERS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.mark.parametrize("stage", range(1, 9) if THOROUGH else [2])

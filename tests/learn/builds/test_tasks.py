@@ -75,7 +75,7 @@ def test_wrong_arguments_are_a_usage_error(words):
     assert build(*words.split()).exit_code == 2
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @each_subject_on_sockets
 def test_the_starter_fails_stage_1_and_passes_it_with_a_few_lines(subject, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

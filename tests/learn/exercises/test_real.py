@@ -6,7 +6,7 @@ from mini_infra.learn.exercises import FOLDER_OF, files, load
 from mini_infra.learn.exercises.real import run_real_stage
 from tests.effort import THOROUGH
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 USUAL = ("high-watermark", "diverged-log", "eviction", "token-bucket", "least-busy", "topic-match", "saga-step")
 """Each exercise starts a lab of its own, so only `make test-thorough` runs them all."""
 

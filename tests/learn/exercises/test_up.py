@@ -14,7 +14,7 @@ from mini_infra.learn.exercises.guard import Mistake
 from mini_infra.learn.exercises.stages import Failed
 from tests.learn.exercises.running import HEAD, RIGHT, exercise_up
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 def test_kcat_uses_brokers_that_read_the_rule_at_each_start_and_leave_nothing_behind(tmp_path):

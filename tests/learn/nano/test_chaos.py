@@ -19,7 +19,7 @@ from tests.effort import THOROUGH
 from tests.learn.nano.cluster import HOST, Cluster, Load, request, run
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 def faults(*kinds):

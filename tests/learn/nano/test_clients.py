@@ -20,7 +20,7 @@ from tests.waiting import until
 from tooling.processes.child import Child, free_port
 from tooling.processes.redis import redis_server_binary
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 COMMANDS = """ping; get a; set a 1; incr a; incrby a -5; incrby a x; ttl a; expire a 1000; expire no 1; ttl no; set a b;
 ttl a; incr a; set a b ex; lpush a 1; rpush l a b; lpush l c d; lrange l 0 -1; lrange l 1 2; lrange l -9 -2; lrange l 3 1;

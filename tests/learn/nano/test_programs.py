@@ -33,7 +33,7 @@ def test_the_head_names_places_that_exist(server):
     assert places and all((FOLDER.parents[1] / place).exists() for place in places)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("server", SERVERS)
 def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_path):
     (size, expected), random = SERVERS[server], Random(1)
@@ -68,7 +68,7 @@ def test_the_printed_commands_work_after_garbage_and_a_second_start(server, tmp_
             until(lambda port=port: stack.enter_context(socket.socket()).connect_ex((HOST, port)))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_commands_that_redis_prints_follow_the_roles_of_the_last_run(tmp_path):
     with ExitStack() as stack:
         first, second = ports = [reserved_port(stack) for _ in range(2)]

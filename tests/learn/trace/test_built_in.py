@@ -21,7 +21,7 @@ from tests.manual.rig import ROOT
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 ORDINARY = [trace for trace in TRACES if "-" not in trace.name]
 USUAL = [*ORDINARY, *map(find, ["raft-election", "ratelimit-bucket", "rabbit-routing", "lb-idempotency"])]

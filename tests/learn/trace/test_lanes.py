@@ -48,7 +48,7 @@ def test_a_command_node_has_its_own_lane_before_the_servers():
     assert arrows == [("client", "a", False), ("web-1", "a", False), ("a", "web-1", False)]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("asks_kernel", [True, False], ids=["sock_diag", "psutil"])
 def test_a_connection_is_traced_back_to_a_child_of_its_command_node(monkeypatch, asks_kernel):
     if not asks_kernel:

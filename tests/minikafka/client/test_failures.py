@@ -15,7 +15,7 @@ from tests.minikafka.live_broker import QUICK, client
 from tests.waiting import eventually
 from tooling.processes.kafka import mini_kafka_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 RECORDS = 2000
 

@@ -30,7 +30,7 @@ async def read(cluster, starts, count, **settings):
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("codec", Codec)
 async def test_records_come_back_as_they_were_sent(kafka, codec):
     topic = f"whole-{codec.name.lower()}"
@@ -56,7 +56,7 @@ async def test_records_come_back_as_they_were_sent(kafka, codec):
         ]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("settings", [{}, {"idempotent": False, "acks": 1}, {"idempotent": False, "acks": 0}])
 async def test_thousands_of_records_keep_their_order_within_each_partition(kafka, settings):
     topic = f"many-{settings.get('acks', -1)}"
@@ -73,7 +73,7 @@ async def test_thousands_of_records_keep_their_order_within_each_partition(kafka
         assert [record.value for record in found if record.partition == index] == wanted
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_reading_begins_where_it_is_told_to(kafka):
     async with client(kafka) as cluster:
         await admin.create_topic(cluster, "places", partitions=1)
@@ -99,7 +99,7 @@ async def test_reading_begins_where_it_is_told_to(kafka):
             assert (await consumer.poll(0.1), consumer.positions) == ([], {topic_partition: 10})
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_an_offset_beyond_the_log_follows_the_reset_rule(kafka):
     async with client(kafka) as cluster:
         await admin.create_topic(cluster, "short", partitions=1)
@@ -111,7 +111,7 @@ async def test_an_offset_beyond_the_log_follows_the_reset_rule(kafka):
         assert refused.value.code == ErrorCode.OFFSET_OUT_OF_RANGE
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_producer_learns_why_a_record_is_refused_and_goes_on(kafka):
     async with client(kafka) as cluster:
         await admin.create_topic(cluster, "small", partitions=1, configs={"max.message.bytes": "500"})
@@ -125,7 +125,7 @@ async def test_a_producer_learns_why_a_record_is_refused_and_goes_on(kafka):
             assert (await small).offset == 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_topic_that_is_not_there_is_an_error_or_is_made(kafka):
     async with client(kafka, auto_create=False) as cluster:
         with pytest.raises(KafkaError) as refused:
@@ -147,7 +147,7 @@ async def test_a_connection_error_names_the_address():
         await Cluster([("127.0.0.1", 1)], Random(1)).start()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_record_needs_neither_a_look_at_all_partitions_nor_a_new_queue(kafka, monkeypatch):
     class Partitions(list):
         scans = 0

@@ -24,14 +24,14 @@ def job(tmp_path):
     return plan(log, NOW, 1 << 20)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_corrupt_segment_is_reported_to_the_broker(job, tmp_path):
     min(tmp_path.glob("*.log")).write_bytes(bytes(100))
     with pytest.raises(BadBatch):
         asyncio.run(clean_in_child(job, 1e9))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_child_ends_with_its_input(job):
     one_byte_a_second = pickle.dumps((job, 1.0))
     command = our_program("minikafka.compaction.child")

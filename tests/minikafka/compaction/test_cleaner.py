@@ -226,7 +226,7 @@ def test_tombstones_and_markers_wait_for_a_replica_that_is_away(planted, outcome
     assert in_world(away_for_longer_than_the_horizon, nodes=3, **settings, **expiring, **EAGER) == outcome
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_large_log_is_compacted_by_a_child_process():
     lines = [b"%d|%01000d" % (number % 10, number) for number in range(3000)]
     settings = ("log.cleanup.policy=compact", "log.cleaner.backoff.ms=100", "log.cleaner.max.compaction.lag.ms=1000")

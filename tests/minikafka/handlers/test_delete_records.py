@@ -10,7 +10,7 @@ from minikafka.wire.messages.topics import DeleteRecordsRequest, DeleteRecordsRe
 from tests.minikafka.live_broker import ask
 from tooling.processes.kafka import Kafka, mini_kafka_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 Topic = DeleteRecordsRequest.Topic
 OFFSET_OUT_OF_RANGE, UNKNOWN_TOPIC_OR_PARTITION, POLICY_VIOLATION = 1, 3, 44

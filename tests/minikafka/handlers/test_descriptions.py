@@ -12,7 +12,7 @@ from tests.minikafka.live_broker import ask
 from tests.waiting import until
 from tooling.processes.kafka import Kafka
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 ACLS = kafka_python.admin.ACLFilter(
     principal=None,

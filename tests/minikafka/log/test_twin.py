@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from minikafka.records.batch import walk
-from tests.minikafka.log import fixtures
+from tests.minikafka.log import rig
 from tests.minikafka.log.rig import NOW, batch, delete_old_segments
 
 PRODUCERS = st.sampled_from([-1, -1, 7, 8])
@@ -26,8 +26,8 @@ class Stored(NamedTuple):
 class Twin(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.disk = fixtures.disk()
-        self.log = fixtures.open_log(self.disk)
+        self.disk = rig.disk()
+        self.log = rig.open_log(self.disk)
         self.stored: list[Stored] = []
         self.start = self.end = self.epoch = 0
         self.time = NOW
@@ -116,7 +116,7 @@ class Twin(RuleBasedStateMachine):
         if clean:
             self.log.close(self.time)
         self.disk.crash()
-        self.log = fixtures.open_log(
+        self.log = rig.open_log(
             self.disk,
             clean=clean,
             recovery_point=self.log.recovery_point,

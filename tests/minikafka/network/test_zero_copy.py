@@ -97,7 +97,7 @@ def test_a_truncation_changes_no_records_on_their_way(transport, tmp_path, is_se
     assert received(transport) + b"".join(left) == content
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("fast", [True, False])
 def test_a_consumer_that_reads_late_gets_its_responses_in_order(fast):
     values = [CONTENT[start : start + 4 * SIZE] for start in range(20)]

@@ -66,7 +66,7 @@ def test_every_kind_of_key_has_values():
     assert sorted(KEYS) == sorted(VALUES) == [*range(9), 16]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_dump_log_decodes_the_records_of_the_newer_group_protocol(tmp_path):
     """The tool runs in its own process, because this file imports the declarations itself."""
     path = tmp_path / "00000000000000000000.log"

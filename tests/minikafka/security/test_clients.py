@@ -34,7 +34,7 @@ from tests.minikafka.security.clients import Caller
 from tests.terminal import Terminal
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 PROTECTED = {
     "security.protocol": "SASL_SSL",

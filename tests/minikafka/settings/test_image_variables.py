@@ -176,7 +176,7 @@ def node_of(block, set_variables, folder):
     assert "hunter2" not in child.log.read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_confluents_names_for_stores_and_for_a_jaas_file_take_effect(set_variables, tmp_path):
     (tmp_path / "password").write_text("hunter2\n")
     jaas = f'KafkaServer {{ {PLAIN_MODULE} required username="ann" password="hunter2" user_ann="hunter2"; }};'
@@ -194,7 +194,7 @@ def test_confluents_names_for_stores_and_for_a_jaas_file_take_effect(set_variabl
         assert admits("SASL_SSL", "PLAIN", "ann", "hunter2") and not admits("SASL_SSL", "PLAIN", "ann", "wrong")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_bitnamis_users_log_in_with_each_mechanism(set_variables, tmp_path):
     block = """
         KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=FOR_APPS:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
@@ -248,7 +248,7 @@ def test_a_refusal_names_the_variable_but_not_its_value(line, said, set_variable
     assert err.startswith(f"minikafka: {line.partition('=')[0]}: ") and said in err and "hunter2" not in err
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_without_the_flag_the_variables_have_no_effect_and_one_line_names_it(set_variables, tmp_path):
     set_variables("KAFKA_NODE_ID=hunter2 \n KAFKA_BOOTSTRAP_SERVERS=elsewhere \n KAFKA_PASSWORD=hunter2")
     with running(tmp_path) as broker:

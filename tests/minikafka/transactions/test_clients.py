@@ -44,7 +44,7 @@ def with_aiokafka(kafka, name, consumer):
     asyncio.run(asyncio.wait_for(run(), TIMEOUT_S))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("write", [with_confluent, with_aiokafka])
 def test_only_committed_records_and_offsets_count(kafka, write):
     name = write.__name__
@@ -56,7 +56,7 @@ def test_only_committed_records_and_offsets_count(kafka, write):
     assert read(kafka, name, "read_uncommitted") == [value for value, _ in COURSE]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_second_producer_fences_the_first(kafka):
     zombie = confluent_producer(kafka, "fenced")
     zombie.begin_transaction()

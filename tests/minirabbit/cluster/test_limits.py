@@ -15,7 +15,7 @@ BODY = bytes(range(256)) * 400
 QUEUES = [f"q{number}" for number in range(20)]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_fanout_fills_the_backlog_but_not_the_snapshot_and_consumers_end_the_block(tmp_path):
     def channel_on(name):
         return pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", cluster.ports[name])).channel()

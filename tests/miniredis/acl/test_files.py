@@ -54,7 +54,7 @@ def test_config_rewrite_leaves_unchanged_users_as_their_owner_wrote_them(tmp_pat
     assert (server_of(path).ask("CONFIG REWRITE"), path.read_text()) == ("OK", text)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_an_acl_file_travels_to_the_real_server_and_back(tmp_path):
     def answers(client):
         requests = [
@@ -96,13 +96,13 @@ def test_acl_load_takes_all_of_a_file_or_nothing_and_keeps_requirepass(tmp_path)
     assert redis.ask("PING", client=redis.connect()) == "NOAUTH Authentication required."
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_missing_acl_file_refuses_the_start(tmp_path):
     code, output = started("--dir", str(tmp_path), "--aclfile", "users.acl")
     assert (code, "opening file 'users.acl': No such file or directory" in output) == (1, True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("save", ["CONFIG REWRITE", "ACL SAVE"])
 @pytest.mark.parametrize(
     "rules", [["%R~*", "%W~*", "~foo"], ["(%RW~* ~foo)"], ["(~bar))"], ['("~it\'s" "&a\\"\\\\)" +select|1))']]

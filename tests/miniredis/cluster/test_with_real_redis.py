@@ -24,7 +24,7 @@ from tests.oracles.real_redis import RawClient
 from tests.oracles.replication import ask, contents
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 REQUESTS = (Path(__file__).parent / "requests.txt").read_text()
 VALUES = "SET {0}s 1 EX 9000; RPUSH {0}l a b; SADD {0}e a b; HSET {0}h a 1; ZADD {0}z 1 a; XADD {0}x 1 a 1"

@@ -22,7 +22,7 @@ def let_time_race(redis):
     redis.clock.monotonic_us = count(redis.clock.us, 1_000_000).__next__
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 def test_libraries_travel_to_the_real_server_and_back_in_its_files(tmp_path, appendonly):
     def visit(client, number):
@@ -39,7 +39,7 @@ def test_libraries_travel_to_the_real_server_and_back_in_its_files(tmp_path, app
         assert visit(RawClient(peer.port), 2) == [4, 5, 6]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_payload_has_the_bytes_of_the_real_one():
     redis = Redis(rdbcompression=False)
     with real_redis("--rdbcompression", "no") as real:

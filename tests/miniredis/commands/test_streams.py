@@ -154,7 +154,7 @@ def test_a_second_delivery_counts_only_for_the_entries_that_it_returns(redis):
     assert [row[3] for row in redis.ask("XPENDING s g - + 9")] == [2, 1]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("protocol", [b"2", b"3"])
 @pytest.mark.parametrize(("key", "count"), [(b"s", b"1"), (b"s", b"7"), (b"s", b"1024"), (b"s" * 400, b"100")])
 def test_a_consumer_that_repeats_its_request_gets_what_redis_gives(protocol, key, count):

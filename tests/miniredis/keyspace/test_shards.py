@@ -110,7 +110,7 @@ def test_the_keys_are_measured_rightly_whatever_happens_between_two_turns(split_
     assert [redis.engine.eviction.memory.total_bytes for redis in (at_once, in_turns)] == [expected, expected]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_order_of_keys_does_not_depend_on_the_hash_seed():
     program = (
         "from miniredis.keyspace.shards import SHARDS, ShardedDict;"

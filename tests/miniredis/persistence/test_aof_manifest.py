@@ -69,13 +69,13 @@ def test_a_corrupt_manifest_is_refused_with_line_and_reason(text):
     assert (refusal.value.line, refusal.value.reason) == REFUSED[text]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("text", REFUSED, ids=range(len(REFUSED)))
 def test_redis_refuses_it_for_the_same_reason(tmp_path, text):
     assert REFUSED[text][1] in checked_by_redis(tmp_path, text)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_longest_line_is_read(tmp_path):
     text = f"file {'a' * 1005} seq 1 type b\n"
     assert parse(text).files == (LogFile("a" * 1005, 1, "b"),)

@@ -105,7 +105,7 @@ def files(folder):
 # -- ours, read by Redis ------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("policy", ["always", "everysec", "no"])
 async def test_redis_reads_what_we_wrote(tmp_path, policy):
     async with our_redis(tmp_path, appendfsync=policy) as ours:
@@ -116,7 +116,7 @@ async def test_redis_reads_what_we_wrote(tmp_path, policy):
         assert digest(real.call) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_redis_reads_annotations_of_time(tmp_path):
     async with our_redis(tmp_path, **{"aof-timestamp-enabled": "yes"}) as ours:
         write_all(ours)
@@ -128,7 +128,7 @@ async def test_redis_reads_annotations_of_time(tmp_path):
         assert digest(real.call) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_redis_reads_what_we_rewrote_while_writing_went_on(tmp_path):
     async with our_redis(tmp_path) as ours:
         write_all(ours)
@@ -152,7 +152,7 @@ async def test_redis_reads_what_we_rewrote_while_writing_went_on(tmp_path):
         assert ours(b"GET", b"counted by Redis") == b"$1\r\n1\r\n"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_redis_reads_a_log_that_was_switched_on_while_running(tmp_path):
     async with our_redis(tmp_path, appendonly="no") as ours:
         write_all(ours)
@@ -167,7 +167,7 @@ async def test_redis_reads_a_log_that_was_switched_on_while_running(tmp_path):
 # -- Redis's, read by us ------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("preamble", ["yes", "no"])
 @pytest.mark.parametrize("rewrite", [False, True], ids=["as written", "rewritten"])
 async def test_we_read_what_redis_wrote(tmp_path, preamble, rewrite):
@@ -188,7 +188,7 @@ async def test_we_read_what_redis_wrote(tmp_path, preamble, rewrite):
         assert digest(real.call) == goes_on
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_we_take_over_the_one_file_log_of_an_older_redis_as_redis_does(tmp_path):
     """Redis 4 to 6 with a preamble writes one file and no folder: a snapshot, followed by commands."""
     with real_redis(*REAL, folder=tmp_path) as real:
@@ -226,7 +226,7 @@ TAILS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("tail", TAILS)
 async def test_a_cut_tail_is_cut_away_where_redis_cuts_it(tmp_path, tail):
     lengths = []
@@ -263,7 +263,7 @@ async def test_a_torn_tail_is_refused_without_aof_load_truncated(tmp_path, tail)
     assert log.stat().st_size == whole + len(TAILS[tail])
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_corruption_before_the_end_is_refused_with_file_and_position(tmp_path):
     async with our_redis(tmp_path) as ours:
         write_all(ours)

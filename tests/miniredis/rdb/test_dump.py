@@ -55,7 +55,7 @@ def random_word(random: Random) -> bytes:
     return b"x" * random.randrange(200) if kind == 2 else b"word:%d" % random.randrange(50)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_payloads_are_those_of_the_real_server_byte_for_byte():
     """redis-server 7.0.15, whose listpacks hold the same bytes as long as scores are whole numbers."""
     random = Random(5)
@@ -68,7 +68,7 @@ def test_payloads_are_those_of_the_real_server_byte_for_byte():
             assert dump(load(payload, LIMITS)) == payload, command
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_payloads_of_hash_tables_hold_the_same_in_another_order():
     with real_redis() as real:
         real.call(b"SADD", b"k", *(b"member:%d" % number for number in range(300)))
@@ -77,7 +77,7 @@ def test_payloads_of_hash_tables_hold_the_same_in_another_order():
     assert (len(ours), sorted(ours[:-10])) == (len(payload), sorted(payload[:-10]))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_real_server_restores_every_payload():
     """The values are compared by DEBUG DIGEST-VALUE of redis-server 7.0.15."""
     with real_redis("--enable-debug-command", "yes") as real:

@@ -35,7 +35,7 @@ def test_large_random_bytes_are_not_even_tried():
     assert compress(Random(1).randbytes(4_000_000)) is None
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_bytes_are_those_of_liblzf():
     """What redis-server 7.0.15 puts into DUMP payloads, for texts of many lengths and kinds of repetition."""
     random = Random(7)

@@ -64,7 +64,7 @@ OLD_VALUES = {
 }  # fmt: skip
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("kind", OLD_VALUES)
 def test_every_type_built_by_hand_is_read_as_the_real_server_reads_it(tmp_path, kind):
     """The real one is redis-server 7.0.15."""
@@ -77,7 +77,7 @@ def test_every_type_built_by_hand_is_read_as_the_real_server_reads_it(tmp_path, 
         assert contents(real) == {(0, b"k"): (expected, -1)}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("version", [1, 2, 4, 5, 6, 7, 8, 9, 10])
 def test_every_version_is_read_as_the_real_server_reads_it(tmp_path, version):
     """Before version 5 a file has no checksum; seconds were the unit of expiry before version 3."""
@@ -125,7 +125,7 @@ def test_what_was_saved_is_loaded(encoding, piece):
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_huge_values_go_both_ways(tmp_path):
     """A string of 8 MB that shrinks, one of 8 MB that does not, a list of 100,000 and a hash of 50,000."""
     noise = Random(1).randbytes(8_000_000)
@@ -151,7 +151,7 @@ def test_the_same_events_come_wherever_the_file_is_cut(piece):
     assert [(type(event), event[:2]) for event in events(data, piece)] == whole
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_what_the_real_server_saves_is_loaded(tmp_path):
     with real_redis(folder=tmp_path) as real:
         for words in REAL_COMMANDS:
@@ -189,7 +189,7 @@ REAL_COMMANDS = [
 ]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_quicklists_compressed_in_memory_and_plain_nodes_are_loaded(tmp_path):
     """list-compress-depth and DEBUG QUICKLIST-PACKED-THRESHOLD shape what redis-server 7.0.15 saves."""
     with real_redis("--list-compress-depth", "1", "--enable-debug-command", "yes", folder=tmp_path) as real:
@@ -201,7 +201,7 @@ def test_quicklists_compressed_in_memory_and_plain_nodes_are_loaded(tmp_path):
     assert list(found.value) == elements
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("policy", "field", "value"), [("allkeys-lru", 4, 0), ("allkeys-lfu", 5, 5)])
 def test_idle_time_and_frequency_are_told(tmp_path, policy, field, value):
     with real_redis("--maxmemory-policy", policy, folder=tmp_path) as real:
@@ -421,7 +421,7 @@ def test_any_bytes_end_in_an_error_with_its_place(tail):
         assert 9 <= error.position <= 9 + len(tail)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_checker_of_the_real_server_agrees_on_the_sample(tmp_path):
     """`SAMPLE` is valid, except that all its keys are called k.  The checker does not mind that."""
     path = tmp_path / "sample.rdb"

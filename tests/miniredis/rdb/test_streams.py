@@ -44,7 +44,7 @@ def contents(call):
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 def test_the_real_server_opens_our_files(tmp_path, appendonly):
     with mini_redis("--dir", str(tmp_path), "--appendonly", appendonly) as peer:
@@ -56,7 +56,7 @@ def test_the_real_server_opens_our_files(tmp_path, appendonly):
         assert contents(real.call) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("appendonly", ["yes", "no"])
 def test_we_open_the_files_of_the_real_server(tmp_path, appendonly):
     with real_redis("--appendonly", appendonly, folder=tmp_path) as real:
@@ -67,7 +67,7 @@ def test_we_open_the_files_of_the_real_server(tmp_path, appendonly):
         assert contents(RawClient(peer.port).call) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_we_open_a_log_that_the_real_server_has_rewritten_as_commands(tmp_path):
     options = ("--appendonly", "yes", "--aof-use-rdb-preamble", "no")
     with real_redis(*options, folder=tmp_path) as real:
@@ -81,7 +81,7 @@ def test_we_open_a_log_that_the_real_server_has_rewritten_as_commands(tmp_path):
         assert contents(RawClient(peer.port).call) == expected
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("max_entries", [b"100", b"0"])
 def test_blocks_end_where_they_do_in_redis_and_have_the_same_bytes(max_entries):
     random, ours = Random(1), Redis()
@@ -152,7 +152,7 @@ async def test_a_crash_keeps_the_lag_of_a_group_and_the_last_id_of_an_empty_stre
     assert (server.ask("XINFO STREAM s FULL"), server.ask("XADD empty 7-* a 1")) == (before, "7-8")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_snapshot_that_misstates_the_length_of_a_stream_is_loaded_with_a_warning(tmp_path):
     redis = Redis()
     for line in SAMPLE:

@@ -76,7 +76,7 @@ def test_a_small_set_is_a_listpack_only_from_version_11_on():
     assert b"\x14\x01s\x0d\x0d\0\0\0\x02\0\x81a\x02\x81b\x02\xff\xff" in new
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("compress", [True, False])
 def test_the_real_server_loads_our_file_with_every_type(tmp_path, compress):
     """redis-server 7.0.15 finds what we wrote, and redis-check-rdb no fault."""
@@ -94,7 +94,7 @@ def test_the_real_server_loads_our_file_with_every_type(tmp_path, compress):
     }
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_real_server_gives_the_same_encodings(tmp_path):
     """Lists have no listpack before 7.2, small sets none either."""
     databases = everything()
@@ -109,7 +109,7 @@ def test_the_real_server_gives_the_same_encodings(tmp_path):
                 assert theirs == older.get(kind, ours), key
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_plain_nodes_are_read_by_the_real_server(tmp_path):
     """Type 18 with container 1."""
     databases = {0: [(key, value, at) for key, value, at in everything()[0] if key.startswith(b"list of")]}
@@ -122,7 +122,7 @@ def test_plain_nodes_are_read_by_the_real_server(tmp_path):
         }
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_file_without_keys_is_a_file(tmp_path):
     path = tmp_path / "dump.rdb"
     path.write_bytes(saved({}))

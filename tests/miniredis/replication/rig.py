@@ -1,8 +1,7 @@
 """The steps that tests of resyncs share: a pair with a key, restarts, and a look at a node's files."""
 
 from chaos.lost_disk import replace_disk
-from chaos.redis.wire import as_bytes, encode
-from tests.miniredis.replication.harness import B, Harness, snapshot_of
+from tests.miniredis.replication.harness import B, Harness, snapshot_of, with_length
 from tests.waiting import eventually
 
 FULL = f"+FULLRESYNC {B} 7\r\n".encode()
@@ -67,11 +66,3 @@ async def keys_in(cluster, node, name=REPLACED):
 
 async def fill(node, count, *options, value="v"):
     await node("PING", *(("SET", f"key:{number}", value, *options) for number in range(count)))
-
-
-def with_length(data):
-    return b"$%d\r\n%b" % (len(data), data)
-
-
-def commands(*lines):
-    return b"".join(encode(as_bytes(line.split())) for line in lines)

@@ -4,8 +4,7 @@ import pytest
 
 from miniredis.replication.roles import NOREPLICAS, UNBLOCKED
 from tests.miniredis.engine_fixtures import NOTHING
-from tests.miniredis.replication.harness import Harness
-from tests.miniredis.replication.rig import commands
+from tests.miniredis.replication.harness import Harness, commands
 
 WRITTEN = len(commands("SELECT 0", "SET k 1"))
 

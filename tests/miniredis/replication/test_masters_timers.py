@@ -5,8 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from miniredis.errors import OUTPUT_LIMIT
-from tests.miniredis.replication.harness import Harness
-from tests.miniredis.replication.rig import commands
+from tests.miniredis.replication.harness import Harness, commands
 
 
 def in_state(harness, state):

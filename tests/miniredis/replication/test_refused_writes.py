@@ -5,8 +5,7 @@ import pytest
 from miniredis.persistence.aof_encoding import encode
 from miniredis.rdb.dump import dump
 from miniredis.replication.replica import REFUSAL_WAIT_S
-from tests.miniredis.replication.harness import B, Harness, snapshot_of
-from tests.miniredis.replication.rig import commands, with_length
+from tests.miniredis.replication.harness import B, Harness, commands, snapshot_of, with_length
 
 UNKNOWN = {
     "NOSUCH secret": "unknown command 'NOSUCH'",

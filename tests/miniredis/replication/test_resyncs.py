@@ -3,8 +3,7 @@
 import pytest
 
 from miniredis.replication.connected_replica import SNAPSHOT_CHUNK_BYTES
-from tests.miniredis.replication.harness import A, Harness, events
-from tests.miniredis.replication.rig import commands
+from tests.miniredis.replication.harness import A, Harness, commands, events
 
 BACKLOG = 100
 

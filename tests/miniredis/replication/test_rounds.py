@@ -10,8 +10,7 @@ from miniredis.rdb.format import Position
 from miniredis.replication.history import NO_ID, History
 from miniredis.replication.roles import MASTERDOWN, OWN_KEYS_PER_TICK, READONLY
 from tests.miniredis.replication.cluster import simulated
-from tests.miniredis.replication.harness import A, B, Harness
-from tests.miniredis.replication.rig import commands
+from tests.miniredis.replication.harness import A, B, Harness, commands
 from tests.waiting import eventually
 
 

@@ -15,13 +15,13 @@ from tooling.processes.redis import redis_answers
 SENTINEL = our_program("cli.main", "redis", "sentinel")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_sentinel_does_not_start_without_a_file():
     ended = subprocess.run([*SENTINEL, "--port", str(free_port())], capture_output=True, text=True, timeout=60)
     assert ended.returncode == 1 and "keeps its state in its file" in ended.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_file_is_private_and_the_port_keeps_web_pages_out():
     def command(port, folder):
         (folder / "sentinel.conf").write_text("sentinel sentinel-pass secret\n")

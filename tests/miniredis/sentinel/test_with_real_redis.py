@@ -11,7 +11,7 @@ from tests.miniredis.sentinel.cluster import TIMEOUT_S, cluster_of
 from tests.waiting import until
 from tooling.processes.redis_ha import MASTER_NAME, SENTINELS
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 OURS, SPARE, REAL = SENTINELS
 PASSWORD = "secret"

@@ -72,7 +72,7 @@ async def bought(dies, takeover):
         return answers, executions, sorted(process.returncode for process, _ in workers)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 async def test_a_hundred_duplicates_and_a_killed_worker_execute_once():
     answers, executions, exits = await bought("before", "takeover")
     assert exits == [-9, 0, 0, 0]
@@ -82,7 +82,7 @@ async def test_a_hundred_duplicates_and_a_killed_worker_execute_once():
     assert {(answer.status, answer.body) for answer in answers} == {(201, f"sold by {worker}".encode())}
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize(("takeover", "attempts", "status"), [("takeover", [1, 2], 201), ("refuse", [1], 409)])
 async def test_takeover_decides_whether_the_work_of_a_killed_worker_is_repeated(takeover, attempts, status):
     """The answer is lost with the worker.  Either a successor knowingly executes again, or the outcome stays unknown."""

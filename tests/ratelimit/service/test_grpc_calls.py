@@ -110,7 +110,7 @@ def ends_of_the_range():
     return [bounds[">="], bounds["<="]]
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("end", [end for end in ends_of_the_range() if end != version("grpclib")])
 def test_the_calls_work_at_the_other_end_of_the_allowed_versions(end, tmp_path):
     """This needs a package index."""

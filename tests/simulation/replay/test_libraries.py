@@ -48,7 +48,7 @@ def test_a_seed_gives_the_same_trace_in_five_processes_with_each_library(tmp_pat
     assert unrepeatable_tests(tmp_path) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_traces_differ_if_hashes_are_addresses(tmp_path, monkeypatch):
     """aiosqlite has no such set, and aiokafka differs only on a Python that moves None."""
     monkeypatch.setattr(link, "HASHES", tmp_path / "hashes.py")

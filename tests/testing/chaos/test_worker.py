@@ -12,7 +12,7 @@ from serving.system import socket_inode
 from tests.systems import only_linux
 from tests.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ def ended(child):
     return lambda: not child.running
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_child_that_exits_is_reported_with_its_last_log_lines(tmp_path):
     child = python(tmp_path, "print('first'); raise SystemExit('no luck')")
     child.start()
@@ -28,7 +28,7 @@ def test_a_child_that_exits_is_reported_with_its_last_log_lines(tmp_path):
         child.wait_ready(lambda: False)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_log_lines_of_an_earlier_run_are_not_reported(tmp_path):
     child = python(tmp_path, "print('word')")
     child.start()
@@ -40,7 +40,7 @@ def test_log_lines_of_an_earlier_run_are_not_reported(tmp_path):
     assert child.log.read_text() == "word\n"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_child_that_has_exited_is_not_ready_even_if_its_probe_passes(tmp_path):
     """Another program may hold the port and answer in its place."""
     child = python(tmp_path, "pass")
@@ -50,7 +50,7 @@ def test_a_child_that_has_exited_is_not_ready_even_if_its_probe_passes(tmp_path)
         child.wait_ready(lambda: True)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_waiting_for_a_child_that_never_answers_times_out(tmp_path):
     child = python(tmp_path, "import time; time.sleep(60)")
     child.start()
@@ -60,14 +60,14 @@ def test_waiting_for_a_child_that_never_answers_times_out(tmp_path):
     assert (child.state, child.exit_code) == ("stopped", -signal.SIGKILL)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_program_that_is_not_there_is_one_clear_line(tmp_path):
     child = Child("ghost", [str(tmp_path / "ghost")], tmp_path / "ghost.log")
     with pytest.raises(ChildError, match=r"ghost cannot be started: .*No such file"):
         child.start()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_child_that_ignores_sigterm_is_killed_after_the_deadline(tmp_path):
     child = python(tmp_path, "import signal, time; signal.signal(15, signal.SIG_IGN); print('deaf'); time.sleep(60)")
     child.start()
@@ -75,7 +75,7 @@ def test_a_child_that_ignores_sigterm_is_killed_after_the_deadline(tmp_path):
     assert child.stop(deadline_s=0.05) == -signal.SIGKILL
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_paused_child_still_handles_sigterm(tmp_path):
     child = python(tmp_path, "print('up'); import time; time.sleep(60)")
     child.start()
@@ -85,7 +85,7 @@ def test_a_paused_child_still_handles_sigterm(tmp_path):
     assert child.stop() == -signal.SIGTERM
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_child_dies_with_the_lab(tmp_path):
     """No orphan holds a port after the lab was killed with -9."""
     program = f"""
@@ -124,7 +124,7 @@ def test_the_kernel_gives_a_chosen_port_to_no_other_server():
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 def test_clients_that_wait_for_a_server_do_not_end_the_hold_on_its_port():
     port = free_port()
     for _ in range(30_000):  # this uses most of the ports that Linux gives to clients

@@ -10,7 +10,7 @@ from tooling.processes.forker import ForkedChild, forking
 from tooling.processes.lb import accepts
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_fork_has_its_log_and_exit_code_and_ends_with_the_forker(tmp_path):
     port = free_port()
     with forking() as forker:

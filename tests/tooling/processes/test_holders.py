@@ -14,7 +14,7 @@ WAYS = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("way", WAYS)
 def test_a_process_is_named_if_it_uses_the_folder(tmp_path, way):
     code, is_named = WAYS[way]

@@ -56,7 +56,7 @@ def test_missing_jars_are_named_with_the_remedy(monkeypatch, tmp_path):
         jars()
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_cluster_starts_again_if_its_last_node_has_lost_a_port(monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         ports = [free_port() for _ in range(12)]

@@ -12,7 +12,7 @@ from tooling.processes.peer import running
 LISTEN = "import signal, socket, sys; kept = socket.create_server(('127.0.0.1', int(sys.argv[1]))); signal.pause()"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_peer_moves_on_if_another_server_takes_its_port_while_it_starts():
     ports = []
 
@@ -27,7 +27,7 @@ def test_a_peer_moves_on_if_another_server_takes_its_port_while_it_starts():
 
 
 @only_linux
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_dead_peer_keeps_its_port_after_the_hold_has_ended(monkeypatch):
     monkeypatch.setattr("tooling.processes.child._hold_back", lambda probe: None)
     with running("listener", lambda port, _: [sys.executable, "-c", LISTEN, str(port)], lambda port: True) as peer:

@@ -10,7 +10,7 @@ from tooling.processes import redis as peers
 from tooling.processes.child import ChildError
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_redis_server_answers_and_is_gone_afterwards():
     with peers.redis_server("--maxmemory", "10mb") as peer:
         assert peers.redis_answers(peer.port)
@@ -20,7 +20,7 @@ def test_redis_server_answers_and_is_gone_afterwards():
     assert not peers.redis_answers(peer.port)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_killed_server_starts_again_on_what_it_left():
     with peers.redis_server("--appendonly", "yes", "--appendfsync", "always") as peer:
         assert told(peer.port, b"SET k v\r\n") == b"+OK\r\n"
@@ -35,14 +35,14 @@ def told(port, request):
         return connection.recv(100)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("start", [peers.fakeredis_server, baseline_server])
 def test_the_others_answer_too(start):
     with start() as peer:
         assert told(peer.port, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n") == b"+OK\r\n"
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_redis_check_rdb_serves_by_the_name_of_redis_server(tmp_path, monkeypatch):
     (tmp_path / "redis-check-rdb").symlink_to(os.path.realpath(peers.tool("redis-check-rdb")))
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -51,7 +51,7 @@ def test_redis_check_rdb_serves_by_the_name_of_redis_server(tmp_path, monkeypatc
     assert os.path.realpath(binary) == os.path.realpath(tmp_path / "redis-check-rdb")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_missing_server_is_named_with_the_remedy(monkeypatch, tmp_path):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(peers.PeerMissing, match=r"redis-server is not here; `make peers`"):
@@ -60,7 +60,7 @@ def test_a_missing_server_is_named_with_the_remedy(monkeypatch, tmp_path):
         peers.tool("redis-benchmark")
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_a_wrong_directive_is_reported_in_the_servers_own_words():
     with (
         pytest.raises(ChildError, match="no-such-directive"),

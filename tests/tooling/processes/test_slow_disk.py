@@ -10,7 +10,7 @@ import pytest
 from tooling.processes.child import Child
 from tooling.processes.slow_disk import slow_disk, slow_disk_variables
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 TIMED = """
 import os, signal, sys, time

@@ -81,7 +81,7 @@ def test_a_wrong_field_is_named(answer, words):
         parse_answer(json.dumps(answer))
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_one_file_server_passes_all_stages(monkeypatch):
     if not THOROUGH:
         monkeypatch.setattr(raft, "STAGES", [replace(stage, random_runs=2) for stage in raft.STAGES])
@@ -90,7 +90,7 @@ def test_the_one_file_server_passes_all_stages(monkeypatch):
         assert (result.exit_code, result.output.count("pass  ")) == (0, 8), result.output
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_starter_fails_stage_1_and_passes_it_with_a_few_lines(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     build("raft", "--starter")
@@ -101,14 +101,14 @@ def test_the_starter_fails_stage_1_and_passes_it_with_a_few_lines(tmp_path, monk
     assert check("raft", 1, *PYTHON, file)[0] == 0
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", MISTAKES)
 def test_a_program_that_breaks_the_protocol_is_told_how(name, tmp_path):
     right, wrong, words = MISTAKES[name]
     assert words in report_of(right, wrong, tmp_path)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 @pytest.mark.parametrize("name", SILENCES)
 def test_a_silent_program_is_told_the_likely_cause(name, tmp_path, monkeypatch):
     monkeypatch.setattr(program, "START_TIMEOUT_S", 60)
@@ -117,7 +117,7 @@ def test_a_silent_program_is_told_the_likely_cause(name, tmp_path, monkeypatch):
     assert words in report_of(right, wrong, tmp_path, factor=1)
 
 
-@pytest.mark.slow
+@pytest.mark.processes
 def test_the_page_shows_the_shrunk_run_and_a_command_that_replays_the_node(tmp_path):
     (bug,) = [bug for bug in CLASSIC if bug.rule == Rule.FIGURE_8]
     (tmp_path / "node.py").write_text(bug.planted().replace("is a candidate", "<script>"))

@@ -11,7 +11,7 @@ from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.kafka import Kafka, mini_kafka_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.processes
 
 QUICK = (
     "group.consumer.heartbeat.interval.ms=100",
