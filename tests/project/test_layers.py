@@ -7,6 +7,7 @@ simulation touch the real disk.  These tests find both mistakes.
 """
 
 import ast
+import re
 import subprocess
 import sys
 from fnmatch import fnmatch
@@ -245,6 +246,17 @@ def test_only_our_own_private_names_count(tmp_path):
 def modules_loaded_by(module: str) -> list[str]:
     code = f"import sys, {module}; print(*sys.modules)"
     return subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
+
+
+def test_no_test_file_is_imported():
+    """What several tests share belongs in their folder's rig.py, or in conftest.py if it is a fixture."""
+    wrong = [
+        f"{name_of(path)}: {statement}"
+        for path in sources("tests")
+        for statement in re.findall(r"(?m)^ *(?:import tests.*|from tests\S* import (?:\([^)]*\)|.*))", path.read_text())
+        if re.search(r"\btest_", statement)
+    ]
+    assert wrong == []
 
 
 @pytest.mark.smoke

@@ -164,4 +164,5 @@ def test_the_script_and_the_package_agree_on_the_pythons_with_liblzf():
 def test_help_lists_each_target_that_has_a_description():
     described = re.findall(r"(?m)^(\S+):.* ## ", (ROOT / "Makefile").read_text())
     shown = subprocess.check_output(["make", "--no-print-directory", "help"], cwd=ROOT, text=True)
-    assert [line.split()[0] for line in shown.splitlines()] == described
+    assert re.findall(r"(?m)^  (\S+)", shown) == described
+    assert shown.startswith("To begin\n  up ")

@@ -1,7 +1,6 @@
 """A seed of a simulated test repeats in every process, with each supported library.
 
-This is part of `make check`, which CI runs with the `python3` on the PATH and with the newest Python.  The slow tier has only
-Debian's, in which None has a fixed address.
+This is part of `make check`, which CI runs with the `python3` on the PATH and with the newest Python.
 """
 
 import os
