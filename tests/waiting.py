@@ -6,13 +6,16 @@ import time
 POLL_MAX_S = 0.1
 
 
-def until(condition, deadline_s=60):
-    """Block until `condition()` returns a true value, and return that value.  The deadline allows for a busy machine."""
+def until(condition, deadline_s=60, pause_s=None):
+    """Block until `condition()` returns a true value, and return that value.  The deadline allows for a busy machine.
+
+    A look may cost a request, so a long wait looks less often.  For an expensive look, give a fixed `pause_s`.
+    """
     began = time.monotonic()
     while not (result := condition()):
         waited_s = time.monotonic() - began
         assert waited_s < deadline_s, f"not within {deadline_s} s"
-        time.sleep(min(0.01 + waited_s / 20, POLL_MAX_S))  # a look may cost a request, so a long wait looks less often
+        time.sleep(pause_s or min(0.01 + waited_s / 20, POLL_MAX_S))
     return result
 
 

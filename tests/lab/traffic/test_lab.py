@@ -98,8 +98,13 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
                 ],
             }
 
-    def figures():
-        return lab.ask("traffic", "status")["traffic"]["servers"]
+    def flows_everywhere():
+        figures = lab.ask("traffic", "status")["traffic"]["servers"]
+        return (
+            figures.keys() == CLIENTS.keys() - {"redis-cluster"}  # test_redis_cluster.py has that one
+            and all(each["acknowledged"] > 10 for each in figures.values())
+            and figures["ratelimit"]["limited"]
+        )
 
     lab.redis().set("traffic:orders", "the user's")
     with lab.http("kv") as store:
@@ -111,10 +116,7 @@ def test_the_commands_run_traffic_on_all_servers_and_leave_nothing_but_the_users
     name = json.loads(lab.traffic("start --json").stdout)["name"]
     later = ("lb", "demo", "rabbit-cluster")
     lab.mini("up -d lb rabbit-cluster " + " ".join(f"--port={name}=0" for name in later))
-    until(lambda: figures().keys() == CLIENTS.keys() - {"redis-cluster"})  # test_redis_cluster.py has that one
-    until(
-        lambda: all(each["acknowledged"] > 10 for each in figures().values()) and figures()["ratelimit"]["limited"], 60
-    )
+    until(flows_everywhere, deadline_s=120, pause_s=2)  # each look holds up the supervisor, and so its relays
     until(lambda: any(group["members"] and group["lag"] for group in lab.kafka_status()["groups"]))
     assert everything()["the user's limits"] == before["the user's limits"]
     assert lab.traffic("check").stdout.count("Nothing was lost.") == len(STORES) + 2
