@@ -3,6 +3,7 @@
 from contextlib import closing
 
 import pytest
+import pytest_asyncio
 
 from tests.page.chromium import LAUNCH
 from tests.page.visitor import TIMEOUT_MS, Dashboard
@@ -20,6 +21,15 @@ def browser():
     from playwright.sync_api import sync_playwright
 
     with sync_playwright() as playwright, closing(playwright.chromium.launch(**LAUNCH)) as browser:
+        yield browser
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def async_browser():
+    """The browser for a file whose server runs in the tests' own event loop.  Those tests must share their loop too."""
+    from playwright.async_api import async_playwright
+
+    async with async_playwright() as playwright, await playwright.chromium.launch(**LAUNCH) as browser:
         yield browser
 
 

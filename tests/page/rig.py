@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 from minirabbit.wire.methods import ExchangeDeclare, QueueBind, QueueDeclare
 from tests.minirabbit.management.rig import site
 from tests.minirabbit.management.story import ALL
-from tests.page.chromium import LAUNCH
 
 SITE = {
     "index.html": '<link rel="stylesheet" href="a.css"><h1></h1><img src="a.svg"><script src="a.js"></script>',
@@ -27,15 +26,13 @@ def expect(locator):
 
 
 @asynccontextmanager
-async def opened_page():
-    """A broker, an AMQP client, and a browser that has logged in as guest.
+async def opened_page(browser):
+    """A broker, an AMQP client, and a page with cookies and storage of its own that has logged in as guest.
 
     `/` has a queue and an exchange.  The virtual host `shop` is empty, and is the only one that ann may use.
     With PAGE_PICTURES set to a folder, a picture of the page's last state is kept there.
     """
-    from playwright.async_api import async_playwright
-
-    async with site() as (live, ask, base), async_playwright() as playwright:
+    async with site() as (live, ask, base), await browser.new_context() as context:
         client = await live.client()
         await client.call(QueueDeclare(queue="mails", durable=True))
         await client.call(ExchangeDeclare(exchange="news", type="topic", durable=True))
@@ -43,8 +40,7 @@ async def opened_page():
         await ask("PUT", "/vhosts/shop", {})
         await ask("PUT", "/users/ann", {"password": "secret", "tags": "management"})
         await ask("PUT", "/permissions/shop/ann", ALL)
-        browser = await playwright.chromium.launch(**LAUNCH)
-        page = await browser.new_page()
+        page = await context.new_page()
         errors = []
         page.on("pageerror", lambda error: errors.append(str(error)))
         await page.goto(base)
@@ -55,7 +51,6 @@ async def opened_page():
             test = os.environ["PYTEST_CURRENT_TEST"].partition("::")[2].split()[0]
             await page.screenshot(path=f"{pictures}/{test}.png")
         assert errors == []
-        await browser.close()
 
 
 async def log_in(page, user, password):

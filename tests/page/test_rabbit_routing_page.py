@@ -1,8 +1,12 @@
 """The view Exchanges of minirabbit's page, in which a learner builds a topology and follows a message."""
 
+import pytest
+
 from minirabbit.wire.methods import ExchangeDeclare, QueueBind, QueueDeclare
 from tests.page.gestures import async_second_click, changes, watch
 from tests.page.rig import expect, next_refresh, opened_page
+
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 
 def box(page, kind, name):
@@ -32,8 +36,8 @@ async def publish(page, key):
     await page.get_by_role("button", name="Publish").click()
 
 
-async def test_a_learner_builds_a_topology_follows_a_message_and_takes_it_apart():
-    async with opened_page() as (live, _, page):
+async def test_a_learner_builds_a_topology_follows_a_message_and_takes_it_apart(async_browser):
+    async with opened_page(async_browser) as (live, _, page):
         shop = live.broker.virtual_hosts["shop"]
         await page.click("nav >> text=Exchanges")
         await page.select_option("#vhost", "shop")
@@ -78,8 +82,8 @@ async def test_a_learner_builds_a_topology_follows_a_message_and_takes_it_apart(
         assert "orders" not in shop.routing.exchanges
 
 
-async def test_the_page_says_why_a_dead_letter_is_dropped_and_who_uses_a_dead_letter_exchange():
-    async with opened_page() as (_, _, page):
+async def test_the_page_says_why_a_dead_letter_is_dropped_and_who_uses_a_dead_letter_exchange(async_browser):
+    async with opened_page(async_browser) as (_, _, page):
         await page.click("nav >> text=Exchanges")
         await declare(page, "exchange", "dlx")
         await bind(page, "queue mails")
@@ -109,8 +113,8 @@ COVERED = """() => [...document.querySelectorAll("#drawing .key")].flatMap((key,
 """Returns a sentence for each binding key that lies over another key, or over the line of another binding."""
 
 
-async def test_long_binding_keys_are_whole_and_cover_no_other_key_or_line():
-    async with opened_page() as (_, client, page):
+async def test_long_binding_keys_are_whole_and_cover_no_other_key_or_line(async_browser):
+    async with opened_page(async_browser) as (_, client, page):
         keys = [f"orders.europe.germany.{letter}" for letter in "abcd"]
         for number, key in enumerate(keys):
             await client.call(ExchangeDeclare(exchange=f"topic-{number}", type="topic", durable=True))
@@ -123,8 +127,8 @@ async def test_long_binding_keys_are_whole_and_cover_no_other_key_or_line():
         assert set(await page.locator("#drawing .key").all_text_contents()) == {"eu.*", *keys}
 
 
-async def test_a_built_in_exchange_is_bound_and_a_cycle_of_dead_letters_is_drawn():
-    async with opened_page() as (live, _, page):
+async def test_a_built_in_exchange_is_bound_and_a_cycle_of_dead_letters_is_drawn(async_browser):
+    async with opened_page(async_browser) as (live, _, page):
         host = live.broker.virtual_hosts["/"]
         await page.click("nav >> text=Exchanges")
         await declare(page, "queue", "retry", "amq.headers")
@@ -141,8 +145,8 @@ async def test_a_built_in_exchange_is_bound_and_a_cycle_of_dead_letters_is_drawn
         assert list(host.routing.bindings_from(host.routing.exchanges["amq.headers"])) == []
 
 
-async def test_a_box_takes_the_keyboard_and_outlasts_a_redraw_and_a_double_click_acts_once():
-    async with opened_page() as (live, _, page):
+async def test_a_box_takes_the_keyboard_and_outlasts_a_redraw_and_a_double_click_acts_once(async_browser):
+    async with opened_page(async_browser) as (live, _, page):
         await page.click("nav >> text=Exchanges")
         news = box(page, "exchange", "news")
         await news.focus()
