@@ -182,6 +182,7 @@ def test_an_older_labs_files_become_private_and_the_users_keep_their_modes(mini)
 def test_mini_run_keeps_the_secrets(mini, tmp_path, monkeypatch):
     write_project({name: table for name, table in tables_with_secrets().items() if not name.startswith("own-")})
     command = our_program("cli.main", "run", "--", "sh", "-c", 'echo "$MINI_DATA"; cat')
+    command.insert(1, "-q")  # this rules out a fork (tests/forks), whose supervisor would not show its own arguments
     variables = environment() | {"TMPDIR": str(tmp_path)}
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, env=variables, text=True, **pipes) as run:

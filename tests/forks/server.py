@@ -17,6 +17,7 @@ import socket
 import stat
 import subprocess
 import sys
+import tempfile
 import threading
 from contextlib import suppress
 from importlib import import_module
@@ -28,8 +29,11 @@ PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 FORK_EXEC = subprocess._fork_exec
 """The function with which `Popen` starts a new program."""
-LAB = ["-m", "cli.main", "up"], ["-m", "cli.main", "example"]
 LABS_FORKER = ["-m", "tooling.processes.forker"]
+LATER_NODE = ["-m", "tooling.processes.private_options", "cli.main"]
+FORKING_ALL_NODES = {"TEST_FORKS_ALL_NODES": "1"}
+"""With this variable, a lab also forks the nodes that it restarts or adds.  They then have neither their own arguments in
+the process list nor the supervisor's later limits, so it is for the tests that only need such a node to serve."""
 LIBC = ctypes.CDLL(None)
 
 
@@ -79,6 +83,7 @@ class Order(NamedTuple):
     environment: dict
     folder: str
     files: list
+    has_safe_path: bool
     is_unbuffered: bool
     has_own_session: bool
     death_signal: int
@@ -96,7 +101,7 @@ def order_for(arguments):
         environment |= _variables_in(assignments)
         command = command[1 + len(assignments) :]
     options = list(takewhile(lambda word: word in ("-P", "-u"), command[1:]))
-    if command[:1] != [sys.executable] or "-P" not in options:
+    if command[:1] != [sys.executable]:
         return None
 
     folder = os.path.abspath(os.fsdecode(call.folder or "."))
@@ -107,7 +112,10 @@ def order_for(arguments):
         return None
     is_unbuffered = "-u" in options or bool(environment.get("PYTHONUNBUFFERED"))
     words = command[1 + len(options) :]
-    return Order(words, environment, folder, files, is_unbuffered, call.has_own_session, call.death_signal())
+    has_safe_path = "-P" in options
+    return Order(
+        words, environment, folder, files, has_safe_path, is_unbuffered, call.has_own_session, call.death_signal()
+    )
 
 
 def _variables_in(assignments):
@@ -175,7 +183,10 @@ def _take_state(order):
     os.chdir(order.folder)
     os.environ.clear()
     os.environ.update(order.environment)
+    tempfile.tempdir = None  # so that TMPDIR is read again
     sys.path[:0] = [folder for folder in path_of(order.environment) if folder not in sys.path]
+    if not order.has_safe_path:
+        sys.path.insert(0, order.folder)  # as `python -m` does
     if order.has_own_session:
         os.setsid()
     LIBC.prctl(PR_SET_PDEATHSIG, order.death_signal, 0, 0, 0)
@@ -189,16 +200,27 @@ def _opened_again(stream, is_unbuffered):
     return io.TextIOWrapper(buffer, stream.encoding, stream.errors, line_buffering=by_line, write_through=is_unbuffered)
 
 
-def with_own_server(order):
-    """Give a lab a fork server for the one program that it starts.  Return the order that this process is to run.
+def is_lab(words):
+    """Return whether `python WORDS` is the supervisor of a lab, or a command that starts one."""
+    match words:
+        case "-m", "cli.main", "up" | "example" | "run", *_:
+            return True
+        case "-c", code, *_:
+            return "from lab.run.servers import main" in code
+    return False
 
-    `mini up -d` starts a supervisor, and a supervisor starts its forker.  Nodes that are restarted get a new Python.
+
+def with_own_server(order):
+    """Give a lab a fork server for the programs that it starts.  Return the order that this process is to run.
+
+    `mini up -d` and `mini run` start a supervisor, and a supervisor starts its forker.  Nodes that are restarted get a new
+    Python, except with FORKING_ALL_NODES.
     """
-    while order.words[:3] in LAB:
+    while is_lab(order.words):
         ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         if pid := os.fork():
             theirs.close()
-            _use_once(pid, ours)
+            _use(pid, ours)
             break
         ours.close()
         with open(os.devnull, "r+b") as nothing:  # whoever reads the lab's output must not wait for this process
@@ -208,12 +230,16 @@ def with_own_server(order):
     return order
 
 
-def _use_once(server_pid, connection):
-    """Let the fork server at `connection` start the next supervisor or forker.  It then exits."""
+def _use(server_pid, connection):
+    """Let the fork server at `connection` start the next supervisor or forker.  It then exits, unless it is to fork nodes."""
+    forks_nodes = FORKING_ALL_NODES.keys() <= os.environ.keys()
 
     def fork_or_exec(*arguments):
         order = order_for(arguments)
-        if not (order and (order.words[:3] in LAB or order.words == LABS_FORKER)):
+        words = order.words if order and order.has_safe_path else []
+        if forks_nodes and (words == LABS_FORKER or words[:3] == LATER_NODE):
+            return send(connection, order)
+        if not (is_lab(words) or words == LABS_FORKER):
             return FORK_EXEC(*arguments)
         subprocess._fork_exec = FORK_EXEC
         with connection:
@@ -229,6 +255,7 @@ def run(words):
     match words:
         case "-m", module, *arguments:
             sys.argv = [module, *arguments]
+            sys.modules.pop(module, None)  # or runpy would warn that it is imported already
             runpy.run_module(module, run_name="__main__", alter_sys=True)
         case "-c", code, *arguments:
             sys.argv = ["-c", *arguments]

@@ -11,15 +11,18 @@ import psutil
 import pytest
 
 from tests.forks import plugin
+from tests.forks.server import FORKING_ALL_NODES
 from tests.released.sources import Source
 from tests.systems import only_linux
+from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.child import Child
 from tooling.processes.slow_disk import slow_disk_variables
 
 STATE = """
-import json, os, sys
+import json, os, sys, tempfile
 state = [os.getppid(), os.getsid(0) == os.getpid(), os.getcwd(), os.environ["COLOUR"], sys.argv, input()]
+state.append(tempfile.gettempdir())
 print(json.dumps([*state, sorted(os.listdir("/dev/fd")), "miniredis.main" in sys.modules]))
 sys.exit("the end")
 """
@@ -31,14 +34,15 @@ def as_redis(code):
 
 
 def state_of(folder, **options):
-    options |= {"cwd": folder, "env": os.environ | {"COLOUR": "red"}, "start_new_session": True}
+    environment = os.environ | {"COLOUR": "red", "TMPDIR": str(folder)}
+    options |= {"cwd": folder, "env": environment, "start_new_session": True}
     ended = subprocess.run(as_redis(STATE), input="a line", capture_output=True, text=True, **options)
     *state, is_fork = json.loads(ended.stdout)
     return (state, ended.stderr, ended.returncode), is_fork
 
 
 def test_each_module_that_a_fork_server_imports_exists():
-    lists = [*plugin.COMMANDS.values(), *plugin.FIXTURES.values()]
+    lists = [*plugin.COMMANDS.values(), *plugin.CLIENTS.values(), *plugin.FIXTURES.values()]
     names = {name for modules in lists for name in modules}
     assert [name for name in names if not find_spec(name)] == []
 
@@ -49,6 +53,33 @@ def test_a_fork_has_the_state_of_a_new_python_and_an_unusual_call_starts_a_new_o
     new, is_fork = state_of(tmp_path, preexec_fn=os.getpid)
     assert not is_fork
     assert state_of(tmp_path) == (new, True)
+
+
+@pytest.mark.processes
+@only_linux
+@pytest.mark.parametrize(("package", "words", "is_fork"), [("orders", [], True), ("cli", ["cli.main", "redis"], False)])
+def test_without_a_safe_path_a_program_comes_from_its_folder_and_only_an_example_is_forked(
+    package, words, is_fork, tmp_path
+):
+    (tmp_path / package).mkdir()
+    (tmp_path / package / "__init__.py").write_text("")
+    (tmp_path / package / "own.py").write_text("import sys; print('uvloop' in sys.modules)")
+    command = [sys.executable, "-m", f"{package}.own", *words]
+    assert subprocess.check_output(command, cwd=tmp_path, text=True) == f"{is_fork}\n"
+
+
+@pytest.mark.processes
+@only_linux
+@pytest.mark.parametrize(("variables", "is_fork"), [({}, False), (FORKING_ALL_NODES, True)])
+def test_a_lab_forks_a_restarted_node_only_if_the_test_asks_for_that(variables, is_fork, tmp_path):
+    mini = Terminal(folder=tmp_path, variables=variables)
+    try:
+        mini("up -d redis --port redis=0 --port page=0")
+        node = psutil.Process(mini.rows("restart redis")["redis"]["pid"])
+        assert ("tooling.processes.private_options" not in node.cmdline()) == is_fork
+        assert "Warning" not in mini("logs redis")
+    finally:
+        mini("down")
 
 
 @pytest.mark.processes

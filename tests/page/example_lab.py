@@ -4,6 +4,7 @@ import os
 from contextlib import closing, contextmanager
 
 from lab.project.examples import servers_of
+from tests.forks.server import FORKING_ALL_NODES
 from tests.page.accessibility import violations
 from tests.page.chromium import LAUNCH
 from tests.terminal import Terminal
@@ -20,7 +21,7 @@ def example_page(name, folder):
 
     expect.set_options(timeout=30_000)
 
-    mini = Terminal(f"{{}} --data={folder / 'data'}", folder=folder)
+    mini = Terminal(f"{{}} --data={folder / 'data'}", folder=folder, variables=FORKING_ALL_NODES)
     ports = " ".join(f"--port={server.name}=0" for server in servers_of(name))
     try:
         started = mini.run(f"example {name} -d --no-browser --port=page=0 {ports}")

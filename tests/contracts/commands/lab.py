@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 
 from cli.reporting import MAY_TAKE_EFFECT
 from lab import control
+from tests.forks.server import FORKING_ALL_NODES
 from tests.terminal import Terminal
 from tests.waiting import until
 from tooling.processes.child import environment, our_program
@@ -33,7 +34,7 @@ class Command:
         self.process = subprocess.Popen(
             [python, *words],
             cwd=folder,
-            env={name: value for name, value in environment().items() if name not in NOT_INHERITED},
+            env={name: value for name, value in environment().items() if name not in NOT_INHERITED} | FORKING_ALL_NODES,
             stdin=subprocess.PIPE,
             stdout=self._files[0] if output is None else output,
             stderr=self._files[1],

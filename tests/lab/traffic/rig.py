@@ -8,6 +8,7 @@ import redis
 from confluent_kafka.admin import AdminClient
 
 from lab import control
+from tests.forks.server import FORKING_ALL_NODES
 from tests.terminal import Terminal
 from tooling.status import kafka as kafka_status
 
@@ -17,7 +18,7 @@ class RealLab:
 
     def __init__(self, folder):
         self.folder, self.data, self.rows = folder, folder / "data", []
-        self.mini = Terminal(folder=folder)
+        self.mini = Terminal(folder=folder, variables=FORKING_ALL_NODES)
         self.traffic = Terminal(f"traffic {{}} --data {self.data}").run
 
     def ask(self, action, name=""):
