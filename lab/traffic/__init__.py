@@ -82,6 +82,7 @@ class Traffic:
     def status(self) -> dict[str, Any]:
         """Return the figures of each server, the settings and the experiments, as JSON data.  status.py describes it."""
         self._keep_result()
+        rows = self._rows()  # once for all experiments: it asks the system about each process, while the relays wait
         return {
             "running": self._sending is not None,
             "name": self._name or None,
@@ -90,7 +91,7 @@ class Traffic:
             "knobs": [setting_status(setting, self._settings) for setting in all_settings().values()],
             "loops": [
                 experiment_status(
-                    each, self._results, self._unfinished, self._obstacle_of(each), not self._lack_of(each)
+                    each, self._results, self._unfinished, self._obstacle_of(each, rows), not _lack_of(each, rows)
                 )
                 for each in all_experiments().values()
             ],
@@ -201,7 +202,7 @@ class Traffic:
         chosen = all_experiments()[name]
         if not isinstance(value, str) or value not in chosen.values:
             raise ValueError(f"the experiment {name} has no value {value!r}; it has {', '.join(chosen.values)}")
-        if (obstacle := self._obstacle_of(chosen)) or self._act is None:
+        if (obstacle := self._obstacle_of(chosen, self._rows())) or self._act is None:
             raise ValueError(f"the experiment {name} cannot run now: {obstacle or 'this traffic cannot cause faults'}")
         if not self._name:
             self._begin_run()
@@ -219,28 +220,16 @@ class Traffic:
             raise ValueError("no round runs")
         await self._round.cancel()
 
-    def _obstacle_of(self, experiment: Experiment) -> str:
+    def _obstacle_of(self, experiment: Experiment, rows: list[Row]) -> str:
         """Return why a round of an experiment cannot begin now, or "" if it can."""
         setting = experiment.setting
-        if lack := self._lack_of(experiment):
+        if lack := _lack_of(experiment, rows):
             return lack
         if self._round and self._round.is_running:
             return f"a round of {self._round.experiment.name} runs"
         if setting.whole_server and setting.name in self._settings:
             return f"the traffic has changed the setting {setting.name} for the whole server"
-        return active_fault(self._watched(setting.server))
-
-    def _lack_of(self, experiment: Experiment) -> str:
-        """Return which server or nodes the lab lacks for an experiment, or "" if it has all."""
-        if not self._nodes(experiment.setting.server):
-            return f"{experiment.setting.server} is not in this lab"
-        for server, needed in experiment.nodes_min.items():
-            present = len(self._nodes(server))
-            if server == "demo" and not present:  # whoever has only backends of their own has never met that name
-                return "it breaks mini's sample backends, and this lab has none"
-            if present < needed:
-                return f"it needs {needed} nodes of {server}, and this lab has {present}"
-        return ""
+        return active_fault(_watched_for(setting.server, rows))
 
     def _keep_result(self) -> None:
         """Record how the last round has ended.  Only a new result replaces an earlier one."""
@@ -285,12 +274,10 @@ class Traffic:
         )
 
     def _watched(self, server: str) -> list[Row]:
-        """Return the nodes of a server, and then those of the servers that it needs."""
-        return [row for each in (server, *client_of(server).BESIDE) for row in self._nodes(each)]
+        return _watched_for(server, self._rows())
 
     def _nodes(self, server: str) -> list[Row]:
-        """Return the nodes of a server, without those that have left its cluster."""
-        return [row for row in self._rows() if row["server"] == server and not row.get("left")]
+        return _nodes_of(server, self._rows())
 
     def _begin_run(self) -> None:
         """Read or draw the traffic's name, and count this run.  Its orders get higher numbers than all earlier ones."""
@@ -300,3 +287,26 @@ class Traffic:
         self._file.write_text(f"{name} {run}\n")
         self._name = name
         self._run = run
+
+
+def _nodes_of(server: str, rows: list[Row]) -> list[Row]:
+    """Return the nodes of a server, without those that have left its cluster."""
+    return [row for row in rows if row["server"] == server and not row.get("left")]
+
+
+def _watched_for(server: str, rows: list[Row]) -> list[Row]:
+    """Return the nodes of a server, and then those of the servers that it needs."""
+    return [row for each in (server, *client_of(server).BESIDE) for row in _nodes_of(each, rows)]
+
+
+def _lack_of(experiment: Experiment, rows: list[Row]) -> str:
+    """Return which server or nodes the lab lacks for an experiment, or "" if it has all."""
+    if not _nodes_of(experiment.setting.server, rows):
+        return f"{experiment.setting.server} is not in this lab"
+    for server, needed in experiment.nodes_min.items():
+        present = len(_nodes_of(server, rows))
+        if server == "demo" and not present:  # whoever has only backends of their own has never met that name
+            return "it breaks mini's sample backends, and this lab has none"
+        if present < needed:
+            return f"it needs {needed} nodes of {server}, and this lab has {present}"
+    return ""

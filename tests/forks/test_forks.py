@@ -1,4 +1,4 @@
-"""A program that a slow test starts as a fork cannot be told from a new Python, except that it has imported its modules."""
+"""A program that a test starts as a fork cannot be told from a new Python, except that it has imported its modules."""
 
 import json
 import os

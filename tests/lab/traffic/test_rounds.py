@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+from unittest.mock import Mock
 
 import pytest
 
@@ -349,3 +350,10 @@ def test_each_experiment_links_to_a_heading_of_a_chapter(name):
     file, anchor = all_experiments()[name].chapter.split("#")
     headings = re.findall(r"(?m)^#+ (.*)", (ROOT / file).read_text())
     assert anchor in [re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings]
+
+
+def test_the_status_of_all_experiments_asks_the_lab_only_once(tmp_path):
+    """Each open dashboard asks for it several times a second, on the loop that carries the relays."""
+    rows = Mock(return_value=[])
+    assert len(Traffic(tmp_path, rows).status()["loops"]) > 1
+    assert rows.call_count == 1
