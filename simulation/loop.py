@@ -15,14 +15,13 @@ Source: asyncio/base_events.py of CPython 3.11, whose run_forever is kept and wh
 """
 
 import asyncio
-import contextvars
 import heapq
 import socket
 import threading
 import weakref
 from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Callable, Coroutine
-from contextvars import Context
+from contextvars import Context, copy_context
 from dataclasses import dataclass
 from itertools import count
 from random import Random
@@ -184,15 +183,16 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         if when > self.end_time:
             self._time = max(self._time, self.end_time)
             raise OutOfTime(f"not done after {self.end_time} s of virtual time; waiting:\n" + "\n".join(self.waiting()))
-        self._time = max(self._time, when)
+        if when > self._time:
+            self._time = when
 
     # Callbacks
 
     def call_soon(self, callback: Callable[..., object], *args: Any, context: Context | None = None) -> Callback:  # type: ignore[override]
         if self._closed:
             raise RuntimeError(CLOSED)
-        handle = Callback(callback, args, self, context)
-        process = handle.process = RUNNING.get() if context is None else context.get(RUNNING)
+        handle = Callback(callback, args, self, copy_context() if context is None else context)
+        process = handle.process
         if process is None or process.alive:
             self._runnable.append(handle)
         return handle
@@ -202,16 +202,21 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     ) -> Timer:
         process = RUNNING.get() if context is None else context.get(RUNNING)
         now = self._time if process is None or process.oscillator is None else process.oscillator.read(self._time)
-        return self.call_at(now + delay, callback, *args, context=context)
+        return self.set_timer(now + delay, callback, args, context)
 
     def call_at(  # type: ignore[override]
         self, when: float, callback: Callable[..., object], *args: Any, context: Context | None = None
     ) -> Timer:
+        return self.set_timer(when, callback, args, context)
+
+    def set_timer(
+        self, when: float, callback: Callable[..., object], args: tuple[Any, ...], context: Context | None
+    ) -> Timer:
         """Schedule `callback` for `when`, by the clock of the machine on which it will run."""
         if self._closed:
             raise RuntimeError(CLOSED)
-        handle = Timer(when, callback, args, self, context)
-        process = handle.process = RUNNING.get() if context is None else context.get(RUNNING)
+        handle = Timer(when, callback, args, self, copy_context() if context is None else context)
+        process = handle.process
         if process is not None and process.oscillator is not None:
             when = process.oscillator.when(when)
         if process is None or process.alive:
@@ -258,7 +263,10 @@ class SimulatedLoop(asyncio.BaseEventLoop):
     # Tasks and futures
 
     def create_future(self) -> SimulatedFuture[Any]:
-        return SimulatedFuture(loop=self, number=next(self._future_numbers))
+        future: SimulatedFuture[Any] = SimulatedFuture(loop=self)
+        future.number = next(self._future_numbers)
+        future.process = RUNNING.get()
+        return future
 
     def create_task[T](  # type: ignore[override]
         self,
@@ -323,7 +331,7 @@ class SimulatedLoop(asyncio.BaseEventLoop):
         process = RUNNING.get()
         if process is None:
             raise RuntimeError("only a process of a simulated host can be sent a signal")
-        process.signal_handlers[int(sig)] = (callback, args, contextvars.copy_context())
+        process.signal_handlers[int(sig)] = (callback, args, copy_context())
 
     def remove_signal_handler(self, sig: int) -> bool:
         process = RUNNING.get()

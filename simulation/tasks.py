@@ -2,10 +2,12 @@
 
 asyncio.wait, TaskGroup and the loop itself keep sets of tasks, and a set's order follows its members' hashes.  By
 default those are addresses in memory; here they are the order of creation.
+
+Each event of a run has a handle.  So the handles set asyncio's fields themselves, and skip the work for its debug mode.
 """
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from contextvars import Context
 from typing import Any
 
@@ -14,25 +16,52 @@ from simulation.process import RUNNING, Process
 
 class Callback(asyncio.Handle):
     __slots__ = ("process",)
-    process: Process | None
+    _repr = _source_traceback = None
+
+    def __init__(
+        self, callback: Callable[..., object], args: tuple[Any, ...], loop: asyncio.AbstractEventLoop, context: Context
+    ) -> None:
+        self._callback = callback
+        self._args = args
+        self._loop = loop
+        self._context = context
+        self._cancelled = False
+        self.process = context.get(RUNNING)
 
 
 class Timer(asyncio.TimerHandle):
     __slots__ = ("process",)
-    process: Process | None
+    _repr = _source_traceback = None
+
+    def __init__(
+        self,
+        when: float,
+        callback: Callable[..., object],
+        args: tuple[Any, ...],
+        loop: asyncio.AbstractEventLoop,
+        context: Context,
+    ) -> None:
+        self._when = when
+        self._callback = callback
+        self._args = args
+        self._loop = loop
+        self._context = context
+        self._cancelled = False
+        self.process = context.get(RUNNING)
 
 
 class SimulatedFuture[T](asyncio.Future[T]):
-    def __init__(self, *, loop: asyncio.AbstractEventLoop, number: int) -> None:
-        self._number = number
-        super().__init__(loop=loop)
-        self.process = RUNNING.get()
+    __slots__ = ("number", "process")
+    number: int  # `SimulatedLoop.create_future` sets these two
+    process: Process | None
 
     def __hash__(self) -> int:
-        return self._number
+        return self.number
 
 
 class SimulatedTask[T](asyncio.Task[T]):
+    __slots__ = ("_number", "process")
+
     def __init__(
         self,
         coroutine: Coroutine[Any, Any, T],

@@ -7,21 +7,22 @@ number of callbacks run so far, so even a callback that leaves no line of its ow
 
 import hashlib
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from itertools import zip_longest
+
+from simulation.loop import SimulatedLoop
 
 
 class Trace:
     """Lines `time count event`; the last `keep` of them are kept (None: all), the hash covers every one."""
 
-    def __init__(self, now: Callable[[], float], count: Callable[[], int], keep: int | None = 200) -> None:
-        self._now = now
-        self._count = count
+    def __init__(self, loop: SimulatedLoop, keep: int | None = 200) -> None:
+        self._loop = loop
         self._hash = hashlib.blake2b(digest_size=16)
         self.lines: deque[str] = deque(maxlen=keep)
 
     def note(self, event: str) -> None:
-        line = f"{self._now()!r} {self._count()} {event}"
+        line = f"{self._loop.now!r} {self._loop.events} {event}"
         self._hash.update(line.encode() + b"\n")
         self.lines.append(line)
 

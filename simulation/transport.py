@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 Address = tuple[str, int]
 READ_BYTES_MAX = 256 * 1024  # what asyncio's own transports take from the kernel at once
 HIGH_WATER = 64 * 1024
+BYTES_LIKE = (bytes, bytearray, memoryview)
 
 
 class SimulatedSocket:
@@ -81,6 +82,7 @@ class SimulatedTransport(asyncio.Transport):
         self.local = local
         self.remote = remote
         self.server: SimulatedServer | None = None
+        self._incoming_name = f"{remote[0]}:{remote[1]}>{local[0]}:{local[1]}"  # as the trace shows it
         self._protocol: asyncio.BaseProtocol | None = None
         self._received = its_socket.received
         self._unsent = bytearray()
@@ -126,7 +128,7 @@ class SimulatedTransport(asyncio.Transport):
     # Writing
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if not isinstance(data, bytes | bytearray | memoryview):
+        if not isinstance(data, BYTES_LIKE):
             raise TypeError(f"data argument must be a bytes-like object, not {type(data).__name__!r}")
         if self._end_wanted:
             raise RuntimeError("Cannot call write() after write_eof()")
@@ -216,11 +218,12 @@ class SimulatedTransport(asyncio.Transport):
 
     def arrived(self, item: Item) -> None:
         """Receive a segment on this machine.  The flow calls this outside of any process."""
-        host = self.local[0]
-        what = f"{len(item)} {crc32(item):08x}" if isinstance(item, bytes) else item.value
-        self.network.note(f"{self.remote[0]}:{self.remote[1]}>{host}:{self.local[1]} {what}")
-        if item is Mark.RESET:
-            self._broken = True
+        if isinstance(item, bytes):
+            self.network.note(f"{self._incoming_name} {len(item)} {crc32(item):08x}")
+        else:
+            self.network.note(f"{self._incoming_name} {item.value}")
+            if item is Mark.RESET:
+                self._broken = True
         if self._closing or (self.process is not None and not self.process.alive):
             self._refuse(item)
             return
@@ -245,7 +248,7 @@ class SimulatedTransport(asyncio.Transport):
         """
         if not self._closing:
             for item in self.incoming.take_early():
-                self.network.note(f"{self.remote[0]}:{self.remote[1]}>{self.local[0]}:{self.local[1]} early")
+                self.network.note(f"{self._incoming_name} early")
                 self._broken = self._broken or item is Mark.RESET
                 self._received.append(item)
             self._read()
@@ -269,13 +272,12 @@ class SimulatedTransport(asyncio.Transport):
         while received and not (self._reading_paused or self._closing):
             item = received.popleft()
             try:
-                if item is Mark.RESET:
+                if isinstance(item, bytes):
+                    self._deliver(self._joined(item) if received else item)
+                elif item is Mark.RESET:
                     self._fail(connection_error(errno.ECONNRESET))
-                elif item is Mark.END:
-                    if not cast(asyncio.Protocol, self._protocol).eof_received():
-                        self.close()
-                else:
-                    self._deliver(self._joined(item))
+                elif not cast(asyncio.Protocol, self._protocol).eof_received():
+                    self.close()
             except SystemExit, KeyboardInterrupt:
                 raise
             except BaseException as error:

@@ -119,7 +119,7 @@ class World:
         self.seed = seed
         self.loop = loop_class(self.random("executor"), event_budget=event_budget)
         self.loop.process_exited = self._exited
-        self.trace = Trace(lambda: self.loop.now, lambda: self.loop.events, trace_lines)
+        self.trace = Trace(self.loop, trace_lines)
         options = network or NetworkOptions.drawn(self.random(_FAULT_PROFILE))
         self.network = Network(self.loop, self.random("network"), options, self.trace.note)
         self.hosts: dict[str, Host] = {}
