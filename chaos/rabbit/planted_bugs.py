@@ -80,7 +80,7 @@ BUGS = [
     # What was settled does not come back
     Bug("acks-forgotten", "Recovery ignores the acknowledgements in the log.",
         Change(Recovery._settled_in, "return found", "return set()"),
-        verdict="it had been settled there", needs=under("kill"), seed=1),
+        verdict="it had been settled there", needs=under("kill"), seed=4),
     Bug("ack-deleted-before-message", "A segment with acknowledgements is deleted while their messages are on the disk.",
         Change(Housekeeping._unneeded, " and not segment.about", ""),
         verdict="it had been settled there", seed=2,

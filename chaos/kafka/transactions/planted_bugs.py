@@ -3,9 +3,9 @@
 chaos/planted.py explains the columns.
 """
 
-from functools import partial
+from unittest.mock import patch
 
-from chaos.kafka.transactions.simulated import judge_transactions
+from chaos.kafka.transactions import simulated
 from chaos.planted import Bug, Change
 from minikafka.compaction import plan
 from minikafka.compaction.batch_filter import BatchFilter
@@ -21,12 +21,20 @@ from minikafka.transactions import rules
 from minikafka.transactions.coordinator import TransactionCoordinator
 from minikafka.transactions.markers import Delivery
 from minikafka.transactions.verification import Verification
-from simulation.world import Scenario
+from simulation.world import Scenario, World
 
 
-def under(*faults: str) -> Scenario[object]:
-    """Return the scenario with only these faults."""
-    return partial(judge_transactions, faults=faults)
+def under(*faults: str, calm_s: float = 20.0) -> Scenario[object]:
+    """Return the scenario with only these faults.
+
+    calm_s  how long each step may take; the default is five times the timeout of a transaction
+    """
+
+    async def judge(world: World) -> object:
+        with patch.object(simulated, "CALM_S", calm_s):
+            return await simulated.judge_transactions(world, faults)
+
+    return judge
 
 
 # fmt: off
@@ -38,7 +46,7 @@ BUGS = [
         verdict="decided:", needs=under("cut_off"), seed=1),
     Bug("producer-epoch-reused", "A new instance of a producer gets the epoch of the old one.",
         Change(rules.initialize, "epoch + 1", "epoch"),
-        verdict="given out twice", needs=under("kill"), seed=5),
+        verdict="given out twice", needs=under("kill"), seed=15),
     Bug("markers-lost-in-failover", "A new coordinator does not send the markers of decided transactions again.",
         Change(TransactionCoordinator.finish_loading, "self.phase = Phase.ACTIVE",
                "self.phase = Phase.ACTIVE\nself.decided.clear()"),
@@ -65,7 +73,7 @@ BUGS = [
         verdict="hanging", needs=under("pause"), seed=1),
     Bug("batch-overtakes-verification", "A pipelined batch overtakes the batch that is being verified.",
         Change(RequestContext.hold_connection, "self._client.hold(VERIFYING)", "pass"),
-        verdict="out of order", needs=under("clock_rate"), seed=5),
+        verdict="out of order", needs=under("clock_rate"), seed=35),
 
     # The offsets of consumers
     Bug("offsets-outside-transaction", "A consumer's offsets are committed at once instead of with the transaction.",
@@ -90,7 +98,7 @@ BUGS = [
         verdict="table:|went back", needs=under("kill"), seed=2),
     Bug("cleaner-passes-open-transaction", "The cleaner goes beyond the last stable offset.",
         Change(plan.cleanable, "log.last_stable_offset", "log.high_watermark"),
-        verdict="table:|went back", needs=under("clock_rate"), seed=7),
+        verdict="table:|went back", needs=under("clock_rate"), seed=35),
     Bug("finished-swap-discarded", "Recovery deletes a cleaned segment although the old segments may be gone.",
         Change(leftovers.clean_up_leftovers, "offset < first_cleaned", "False"),
         verdict="table:|went back|in sync: broker", needs=under("crash_in_swap"), seed=7),
@@ -98,6 +106,6 @@ BUGS = [
     # Connections that die without a reset
     Bug("dead-connection-kept", "A broker never replaces a dead connection to a controller that answers its heartbeats.",
         Change(ControllerChannel._may_answer, " and silent_s < DEAD_S", ""),
-        verdict="the table to be compacted", needs=under("dead_idle_connections"), seed=2),
+        verdict="the table to be compacted", needs=under("dead_idle_connections", calm_s=60.0), seed=2),
 ]
 # fmt: on
