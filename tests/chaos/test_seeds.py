@@ -71,8 +71,14 @@ def test_a_seed_violates_no_guarantee(words, seed):
     assert run(words, seed, twice=seed == SEEDS[words][1]).failure is None
 
 
-@pytest.mark.heavy
-@pytest.mark.parametrize("name", simulate.commands)
+def simulations():
+    """Yield the name of each simulation.  Its seed 1 costs nothing if the quick tier has just run it as a first seed."""
+    for name in simulate.commands:
+        has_run = name in SEEDS and SEEDS[name].start == 1
+        yield pytest.param(name, marks=[] if has_run else [pytest.mark.heavy])
+
+
+@pytest.mark.parametrize("name", list(simulations()))
 def test_a_run_reports_its_faults_and_what_its_operator_did(name):
     result = run(name, 1, twice=False)
     assert result.failure is None

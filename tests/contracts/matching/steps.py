@@ -166,11 +166,11 @@ def steps_limited(most):
         return None
 
     def normalize(form, text):
+        """Count the swaps.  Tracing stays on, since this may be called for each letter, and a switch takes long."""
         run = {}  # how many accents of each class have come since the last letter
-        with tracing(None):
-            for kind in (unicodedata.combining(each) for one in text for each in unicodedata.normalize("NFD", one)):
-                count(sum(number for other, number in run.items() if other > kind > 0))
-                run = {**run, kind: run.get(kind, 0) + 1} if kind else {}
+        for kind in (unicodedata.combining(each) for one in text for each in unicodedata.normalize("NFD", one)):
+            count(sum(number for other, number in run.items() if other > kind > 0))
+            run = {**run, kind: run.get(kind, 0) + 1} if kind else {}
         return unicodedata.normalize(form, text)
 
     def counted(value):

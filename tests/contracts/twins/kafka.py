@@ -34,7 +34,7 @@ PLANTED_BUGS = {
     ),
     "a pending offset beats a later commit": (
         OneNode,
-        14,
+        22,
         Change(Loading._replay, "self.pending.supersede(group_id, partition)", "pass"),
     ),
     "a member revokes nothing": (OneNode, 6, Change(restore, "assigned, revoking)", "assigned, frozenset())")),
