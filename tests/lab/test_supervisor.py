@@ -316,7 +316,7 @@ PROGRAM = """
 import asyncio, sys
 from pathlib import Path
 from lab.supervisor import Supervisor
-from tests.lab.test_supervisor import entry
+from tests.lab.rig import entry
 sys.exit(asyncio.run(Supervisor(Path(sys.argv[1]), (entry(),)).run()))
 """
 

@@ -3,9 +3,9 @@
 chaos/planted.py explains the columns.
 """
 
-from unittest.mock import patch
+from functools import partial
 
-from chaos.kafka.transactions import simulated
+from chaos.kafka.transactions.simulated import judge_transactions
 from chaos.planted import Bug, Change
 from minikafka.compaction import plan
 from minikafka.compaction.batch_filter import BatchFilter
@@ -21,20 +21,12 @@ from minikafka.transactions import rules
 from minikafka.transactions.coordinator import TransactionCoordinator
 from minikafka.transactions.markers import Delivery
 from minikafka.transactions.verification import Verification
-from simulation.world import Scenario, World
+from simulation.world import Scenario
 
 
-def under(*faults: str, calm_s: float = 20.0) -> Scenario[object]:
-    """Return the scenario with only these faults.
-
-    calm_s  how long each step may take; the default is five times the timeout of a transaction
-    """
-
-    async def judge(world: World) -> object:
-        with patch.object(simulated, "CALM_S", calm_s):
-            return await simulated.judge_transactions(world, faults)
-
-    return judge
+def under(*faults: str) -> Scenario[object]:
+    """Return the scenario with only these faults."""
+    return partial(judge_transactions, faults=faults)
 
 
 # fmt: off
@@ -106,6 +98,6 @@ BUGS = [
     # Connections that die without a reset
     Bug("dead-connection-kept", "A broker never replaces a dead connection to a controller that answers its heartbeats.",
         Change(ControllerChannel._may_answer, " and silent_s < DEAD_S", ""),
-        verdict="the table to be compacted", needs=under("dead_idle_connections", calm_s=60.0), seed=2),
+        verdict="the table to be compacted", needs=under("dead_idle_connections"), seed=2),
 ]
 # fmt: on
