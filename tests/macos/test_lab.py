@@ -25,7 +25,7 @@ def test_the_lab_serves_beyond_a_snapshot_and_takes_even_frozen_servers_along_wh
     lab = Child("up", our_program("cli.main", "up", f"--data={folder / 'data'}", *ports), tmp_path / "up.log")
     lab.start()
     try:
-        rows = Terminal(folder=folder).wait().values()
+        rows = list(Terminal(folder=folder).wait().values())
         assert {(row["server"], row["state"]) for row in rows} == {
             (row.name, "running") for row in TABLE if row.by_default
         }
@@ -46,9 +46,8 @@ def test_a_second_redis_on_the_same_files_is_refused(tmp_path):
     first.start()
     try:
         first.wait_ready(lambda: "Ready" in first.last_lines())
-        assert "another miniredis writes" in Terminal(folder=tmp_path).refusal(
-            f"redis start --port {free_port()}", exit_code=1
-        )
+        second = Terminal(folder=tmp_path).run(f"redis start --port {free_port()}")
+        assert second.exit_code == 1 and "another miniredis writes" in second.output, second
     finally:
         first.kill()
 
@@ -63,8 +62,8 @@ def dockers_port(monkeypatch):
 
 @only_linux
 def test_the_lab_leaves_a_port_that_answers_alone(tmp_path, dockers_port):
-    said = Terminal(folder=tmp_path).refusal(f"up redis --port=redis={dockers_port} --strict-ports", exit_code=1)
-    assert f"port {dockers_port} is taken" in said
+    ended = Terminal(folder=tmp_path).run(f"up redis --port=redis={dockers_port} --strict-ports")
+    assert ended.exit_code == 1 and f"port {dockers_port} is taken" in ended.output, ended
 
 
 @only_linux
@@ -77,9 +76,8 @@ def test_the_lab_leaves_a_port_that_answers_alone(tmp_path, dockers_port):
     ],
 )
 def test_a_server_leaves_a_port_that_answers_alone(tmp_path, dockers_port, server, own, taken):
-    line = f"{server} start {own} {free_port()} {taken} {dockers_port}"
-    said = Terminal(folder=tmp_path).refusal(line, exit_code=PORT_TAKEN)
-    assert f":{dockers_port}" in said and "is taken" in said
+    ended = Terminal(folder=tmp_path).run(f"{server} start {own} {free_port()} {taken} {dockers_port}")
+    assert ended.exit_code == PORT_TAKEN and f":{dockers_port}" in ended.output and "is taken" in ended.output, ended
 
 
 def test_a_chaos_test_passes(tmp_path):
