@@ -5,6 +5,7 @@
 <!-- run: once on one host -->    when all servers answer
 """
 
+import time
 from subprocess import CalledProcessError
 
 import pytest
@@ -14,6 +15,8 @@ from tests.manual.rig import FENCE, ROOT
 from tests.waiting import until
 
 CLUSTERS = {"kafka": Kafka, "rabbit": Rabbit, "redis cluster": RedisCluster, "sentinel": Sentinel, "kv": Kvstore}
+PAUSE_S = 0.5
+"""The pause after a step has failed.  Each try starts many programs, and an election takes seconds."""
 
 
 def script(cluster, mark, host):
@@ -35,6 +38,7 @@ def retried(step, *arguments):
             results.append(step(*arguments))
         except (AssertionError, CalledProcessError) as error:
             errors.append(error)
+            time.sleep(PAUSE_S)
         return results
 
     try:
