@@ -19,7 +19,7 @@ from tests.released.clusters import (
     placement,
     redis_nodes_in,
 )
-from tests.released.rig import unpack
+from tests.released.rig import move_in, unpack
 from tests.released.sources import since
 from tests.released.stores import IN_REDIS, TIMEOUT_S, read_redis
 from tests.waiting import until
@@ -74,13 +74,13 @@ def test_each_redis_has_the_data_in_its_own_folder(number, redis_folder, mini_re
 
 def test_kafka_keeps_the_user_the_moved_partition_and_the_group(release, tmp_path):
     unpack(release, "kafka-cluster", tmp_path)
-    with KafkaCluster(settings=WITH_LOGINS) as cluster:
-        cluster.kill(*cluster.nodes)
-        for node in cluster.nodes:
-            shutil.rmtree(node.folder)
-            shutil.move(tmp_path / "data" / node.name, node.folder)
-        cluster.start()
 
+    class Restored(KafkaCluster):
+        def start(self):
+            move_in(tmp_path / "data", self)
+            super().start()
+
+    with Restored(settings=WITH_LOGINS) as cluster:
         # Every request below logs in as the user.
         admin = AdminClient(as_ann(cluster))
         until(lambda: placement(admin) == ([3, 2], [2, 3]))

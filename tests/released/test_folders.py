@@ -4,7 +4,6 @@ tests/contracts/test_backups.py opens the folder of `mini up` that 4cbee93 wrote
 """
 
 import re
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -37,14 +36,11 @@ from tests.released.stores import (
 def check_opens_whole(name, folder):
     """Assert that the store `name` reads all its content from `folder`.  Return the paths that its folder has then."""
     kind, _, read, content = STORES[name]
-    with kind() as server:
-        server.kill()
-        shutil.rmtree(server.folder)
-        shutil.move(folder, server.folder)
-        for _ in range(2):  # the first start may migrate the folder
-            server.restart()
-            assert read(*ports_of(server)) == content
-        return {str(path.relative_to(server.folder)) for path in server.folder.rglob("*")}
+    with kind({"log.dirs" if name == "kafka" else "dir": folder}) as server:
+        assert read(*ports_of(server)) == content
+        server.restart()  # the first start may have migrated the folder
+        assert read(*ports_of(server)) == content
+        return {str(path.relative_to(folder)) for path in folder.rglob("*")}
 
 
 @pytest.mark.processes
