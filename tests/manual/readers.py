@@ -22,7 +22,7 @@ from tooling.processes.redis import redis_server
 SHELL_LINE = re.compile(r"^ *(\$|\S*bin/\w+|mini|make|sudo|pip|curl|kcat|redis-cli|python3?) \S", re.M)
 LOOKS = re.compile(r"\S*mini (ps|events|\w+ (status|members|inspect|keys|get))\b[^;&|]*|cat \S+")
 ADDRESS = re.compile(r"(?:localhost|127\.0\.0\.1)[: ]?(\d*)|(?:-p|--port|--node|--address) (\d+)")
-PLAIN_CALL = re.compile(r"(?P<folder>\.venv/bin/)?mini (?P<words>([\w =:,./@+-]|'[^']*')+)")
+PLAIN_CALL = re.compile(r"(?P<folder>\.venv/bin/)?mini (?P<words>([\w =:,./@+-]|'[^']*'|\"[\w ]*\")+)")
 DEADLINE_S = 60
 
 
@@ -103,7 +103,8 @@ class Reader:
         line = self.line_of(command)
         wanted = [f"...{event}..." for event in shown.splitlines()] if "mini events" in command else [shown]
         patterns = [pattern_of(self.with_own_ports(text)) for text in wanted]
-        deadline = time.monotonic() + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
+        began = time.monotonic()
+        deadline = began + (DEADLINE_S if LOOKS.fullmatch(command) else 0)
         while True:
             if self.needs_lab:
                 assert control.is_held(self.folder / "data"), "without the lab, `mini` would use the default ports"
@@ -111,6 +112,7 @@ class Reader:
             if all(re.fullmatch(pattern, "".join(printed.split())) for pattern in patterns):
                 break
             assert time.monotonic() < deadline, f"$ {command}\nprinted:\n{printed}\nbut the tour shows:\n{shown}"
+            pause_since(began)
         self.context = [self.context, *re.findall(r"--context (\S+)", printed)][-1]
 
 
@@ -130,14 +132,15 @@ class Learner(Reader):
             return self.start_example(command, shown)
         lacks_port = re.search(r"redis-cli(?!.* (-p|--cluster) )", command)
         assert not lacks_port, "without a port, it could reach the reader's own Redis"
-        deadline = time.monotonic() + (DEADLINE_S if "again" in comment else 0)
+        began = time.monotonic()
+        deadline = began + (DEADLINE_S if "again" in comment else 0)
         while True:
             try:
                 return self.follow(command, shown)
             except AssertionError:
                 if time.monotonic() > deadline:
                     raise
-            time.sleep(0.2)
+            pause_since(began)
 
     def start(self, command, shown):
         """Start servers on ports that the kernel chooses, and check what that prints."""
@@ -160,6 +163,12 @@ class Learner(Reader):
                 self.ports |= dict(enumerate(ports, server.port))
         self.program("programs/redis-cli", f'exec {shutil.which("redis-cli")} --no-raw "$@"')
         assert re.fullmatch(pattern_of(self.with_own_ports(shown)), "".join(printed.split())), printed
+
+
+def pause_since(began):
+    """Pause before a command is typed again.  Each try starts a program, so a long wait tries less often."""
+    waited_s = time.monotonic() - began
+    time.sleep(min(max(0.2, waited_s / 3), 1))
 
 
 def pattern_of(shown):
