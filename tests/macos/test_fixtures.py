@@ -8,7 +8,7 @@ import asyncio, ctypes, fcntl, socket, sys
 import psutil, pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from mini_infra.testing import Kafka
-from tests.testing.test_fixtures import add_to_kafka, add_to_kv, add_to_rabbit, http
+from tests.testing.rig import add_to_kafka, add_to_kv, add_to_rabbit, http
 from tests.waiting import until
 
 def test_linux_is_hidden():

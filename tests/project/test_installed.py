@@ -10,7 +10,6 @@ import sysconfig
 import tomllib
 import zipfile
 from functools import cache
-from importlib.util import cache_from_source
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -67,29 +66,7 @@ def environment_with(folder, mini, *others):
     needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     uv_pip(folder, "install", "--constraint", ROOT / "constraints.txt", *needed, *others)
     succeed(sys.executable, "-m", "pip", "--python", folder / "bin/python", "install", "--no-compile", mini, cwd=folder)
-    borrow_bytecode(next(folder.glob("lib/python*/site-packages")))
     return folder
-
-
-def borrow_bytecode(packages):
-    """Give each installed module the bytecode that these tests have of the same text, so that it is not compiled again.
-
-    Python takes bytecode only for a file with the time of its original.  Otherwise it replaces the link, and not its target.
-    """
-    for installed in list(packages.rglob("*.py")):
-        name = installed.relative_to(packages).as_posix()
-        if name.startswith("mini_infra/"):
-            original = ROOT / re.sub(r"^mini_infra/(parts/|(?=learn/|examples/))", "", name)
-        else:
-            original = Path(sysconfig.get_path("purelib"), name)
-        bytecode, link = Path(cache_from_source(original)), Path(cache_from_source(installed))
-        if link.exists() or not (bytecode.exists() and original.exists()):
-            continue
-        if original.read_bytes() == installed.read_bytes():
-            if installed.stat().st_nlink == 1:  # a file in uv's cache is not ours to change
-                shutil.copystat(original, installed)
-            link.parent.mkdir(exist_ok=True)
-            link.symlink_to(bytecode)
 
 
 @pytest.fixture(scope="module")
