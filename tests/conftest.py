@@ -51,7 +51,7 @@ if file_limits()[0] < 1024:  # as on macOS; some tests open hundreds of connecti
     allow_many_files()
 
 LONG_FILE = re.compile(
-    r"tests/(contracts/|chaos/|lab/|oracles/|released/|simulation/replay/|test_(guides|installed|layers|tours))"
+    r"tests/(contracts|chaos|hosts|lab|learn|manual|oracles|page|project|released|simulation/replay|testing)/"
     r"|.*/test_(algorithms|cluster|data_folder|fuzz|golden|identity|kafka|kio|memory|redis|server)\.py"
 )
 LONGEST_FILE = "tests/chaos/test_planted_bugs.py"
@@ -93,8 +93,8 @@ def pytest_make_collect_report(collector):
 def pytest_collection_modifyitems(config, items):
     """Keep a thorough run to the tests that grow, and shuffle the files of a parallel run, always in the same way.
 
-    Files that compute then run beside files that wait for processes.  No long file is among the last ones, so both cores
-    stay busy until the end.
+    Files that keep a core busy then run beside files that wait.  No long file is among the last ones, so both cores stay
+    busy until the end.
     """
 
     def place(item):

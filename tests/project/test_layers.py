@@ -250,10 +250,11 @@ def modules_loaded_by(module: str) -> list[str]:
 
 def test_no_test_file_is_imported():
     """What several tests share belongs in their folder's rig.py, or in conftest.py if it is a fixture."""
+    imports = re.compile(r"(?m)^ *(?:import tests.*|from tests\S* import (?:\([^)]*\)|.*))")
     wrong = [
         f"{name_of(path)}: {statement}"
         for path in sources("tests")
-        for statement in re.findall(r"(?m)^ *(?:import tests.*|from tests\S* import (?:\([^)]*\)|.*))", path.read_text())
+        for statement in imports.findall(path.read_text())
         if re.search(r"\btest_", statement)
     ]
     assert wrong == []
