@@ -7,7 +7,7 @@
 The payload of FUNCTION DUMP holds libraries in RDB format, with the same footer.
 
 The checksum guards against accidents, not against attacks, because anybody can compute it.  So a payload still goes
-through all the checks of `rdb_reader`.
+through all the checks of reader.py.
 
 Source: Redis `cluster.c` (createDumpPayload, verifyDumpPayload).
 """

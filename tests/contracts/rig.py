@@ -48,6 +48,7 @@ def files_with(secrets, root):
 
 
 def check(case):
+    """Run a case: a scenario in the simulator, or a plain function."""
     if isinstance(case, Scenario):
         play(case.subject, case.run)
     else:
@@ -67,6 +68,7 @@ def listen_slowly(loop):
 
 
 async def is_taken(subject, numbers):
+    """Write these items, and return whether the server has acknowledged them in time."""
     try:
         async with asyncio.timeout(BLOCKED_S):
             await subject.put(numbers)

@@ -1,4 +1,4 @@
-"""A project folder in which a test types commands of `mini`."""
+"""A project folder in which a test types commands of `mini`, and a dashboard without real servers."""
 
 from types import SimpleNamespace
 

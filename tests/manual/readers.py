@@ -32,7 +32,9 @@ class Reader:
     needs_lab = True
 
     def __init__(self, folder):
-        self.folder, self.ports, self.context = folder, {}, ""
+        self.folder = folder
+        self.ports = {}
+        self.context = ""
         # No variable may lead a command to another server.
         kept = {name: value for name, value in os.environ.items() if not re.match("MINI_|AMQP_|RABBITMQ_|REDIS", name)}
         own = {"PYTHONPATH": str(ROOT), "PATH": f"{folder}/programs:{os.environ['PATH']}"}
@@ -223,7 +225,8 @@ class GuideReader(Learner):
             self.ports[port] = self.peers.enter_context(redis_server(*directives)).port
             return
         self.stop(port)
-        line, log = command.replace(f"--port {port}", "--port 0"), self.folder / f"programs/{port}.log"
+        line = command.replace(f"--port {port}", "--port 0")
+        log = self.folder / f"programs/{port}.log"
         with log.open("w") as file:
             self.servers[port] = subprocess.Popen(
                 f"exec env {self.with_own_ports(line)}",

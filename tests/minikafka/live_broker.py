@@ -66,7 +66,8 @@ class Running:
     """A broker's process, and how to speak with it."""
 
     def __init__(self, process: subprocess.Popen[str], folder: Path) -> None:
-        self.process, self.folder = process, folder
+        self.process = process
+        self.folder = folder
         until(lambda: (folder / "ready").exists() or process.poll() is not None, 30)
         _controllers, clients = json.loads((folder / "ready").read_text())["addresses"]  # in the order they were opened
         self.port = clients[1]

@@ -39,7 +39,10 @@ class Cluster:
     """Hosts n1, n2, ... of a world; `initial_voters` of them begin together."""
 
     def __init__(self, world, initial_voters=3, groups=1, table=Table, **options):
-        self.world, self.groups, self.table, self.options = world, groups, table, options
+        self.world = world
+        self.groups = groups
+        self.table = table
+        self.options = options
         self.initial_voters = Membership.of(*range(1, initial_voters + 1))
         self.hosts, self.tables, self.failures = {}, {}, {}
         for node in sorted(self.initial_voters.voters):

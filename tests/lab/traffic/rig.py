@@ -17,7 +17,9 @@ class RealLab:
     """A `mini up -d` in `folder`, and clients of its servers."""
 
     def __init__(self, folder):
-        self.folder, self.data, self.rows = folder, folder / "data", []
+        self.folder = folder
+        self.data = folder / "data"
+        self.rows = []
         self.mini = Terminal(folder=folder, variables=FORKING_ALL_NODES)
         self.traffic = Terminal(f"traffic {{}} --data {self.data}").run
 

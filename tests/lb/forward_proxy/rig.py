@@ -8,7 +8,8 @@ from tests.lb.rig import HOST, ok, request, serving
 
 async def start_two_sites(rig):
     """Start a proxy to a.test with and without TLS, and return the proxy's URL and its outside."""
-    plain, secure = await rig.origin(), await rig.origin("secure", ssl=serving(rig))
+    plain = await rig.origin()
+    secure = await rig.origin("secure", ssl=serving(rig))
     plain.answer = ok(b"plain", b"Cache-Control: max-age=60\r\n")
     servers = {(PUBLIC, 80): plain.port, (PUBLIC, 443): secure.port}
     outside = await start_proxy(rig, ["a.test"], 'cache.size = "1MB"', servers=servers)

@@ -27,7 +27,8 @@ def replay(tmp_path, content, *, last=True, increment=True, **settings):
     for _ in loaded.steps():
         pass
     redis.engine.loading = False
-    redis.loaded, redis.path = loaded, path
+    redis.loaded = loaded
+    redis.path = path
     return redis
 
 
